@@ -62,12 +62,11 @@ function compileDrillSettings({ drill }: RawBatch, quantities: QuantityReader): 
   };
 }
 
-function compileVariables(
-  raw: RawBatch,
-  { file, source, overrides, errors }: CompileContext,
-): ReadonlyMap<string, unknown> {
+function compileVariables(raw: RawBatch, context: CompileContext): ReadonlyMap<string, unknown> {
+  const { file, source, overrides, errors } = context;
   // `folder` is not a reserved name: a batch can override it in `vars`.
-  const variables = new Map<string, unknown>([['folder', dirname(resolve(file))], ...(raw.vars ?? [])]);
+  const variables = new Map<string, unknown>([['folder', dirname(resolve(file))]]);
+  for (const [name, value] of raw.vars ?? []) variables.set(name, compileConstant(value, ['vars', name], context));
   for (const name of variables.keys())
     if (BUILT_IN_VARIABLES.includes(name))
       errors.add(source.locateKey(['vars', name]), `${name} is a built-in variable: use another name`);
@@ -82,6 +81,22 @@ function compileVariables(
   }
   return variables;
 }
+
+/** Refuses a variable anywhere in a value of `vars`, and resolves the escape for a literal `${`. */
+function compileConstant(value: unknown, path: ValuePath, context: CompileContext): unknown {
+  if (Array.isArray(value)) return value.map((item, i) => compileConstant(item, [...path, i], context));
+  if (typeof value === 'string') {
+    const position = value.search(/(?<!\$)\$\{/);
+    if (position !== -1) context.errors.add(context.source.locateInString(path, position), NESTED_VARIABLE_MESSAGE);
+    return value.replace(/\$(?=\$\{)/g, '');
+  }
+  if (!(value instanceof Object) || Object.getPrototypeOf(value) !== Object.prototype) return value;
+  const compileEntry = ([key, child]: [string, unknown]) =>
+    [key, child].map((part) => compileConstant(part, [...path, key], context));
+  return Object.fromEntries(Object.entries(value).map(compileEntry));
+}
+
+const NESTED_VARIABLE_MESSAGE = `a value in \`vars\` cannot use a variable: use it in the step instead, or write $\${ for a literal \${`;
 
 function compileTarget(raw: RawBatch, { source, errors, hasDroppedParts }: CompileContext): BatchTarget {
   const { connect, temp, faults } = raw;

@@ -2,10 +2,12 @@
  * Substitutes variables in a command line. The lexer first splits the template into its arguments, so that no value can
  * change how the rest of the line is read.
  */
+import { ConcordError } from '../../../protocol/errors.js';
+import { parseCommand } from '../../commands/parser/parse.js';
 import { blankOutPrefixCommand } from '../../commands/parser/prefix-commands.js';
 import { tryOr } from '../../platform/control-flow.js';
 import { escapeHidden, formatValue, toJson } from '../../syntax/format-value.js';
-import { lex, lexArgument, splitInlineFlag, type Token } from '../../syntax/lexer.js';
+import { findUnclosed, lex, lexArgument, splitInlineFlag, type Token } from '../../syntax/lexer.js';
 import { canBeMisread, describeSingleQuotes } from '../../syntax/misread-arguments.js';
 import { asText, parseTypedValue, requireVariable, type Template, type VariableLookup } from './template.js';
 
@@ -31,10 +33,16 @@ type Cell = string | { readonly value: unknown };
 
 /**
  * A variable that is a whole argument, or a whole JSON key or value, keeps its type. Inside a longer word or a string,
- * it is inserted as text.
+ * it is inserted as text. A word that contains a string variable is a string, if the command accepts one there.
  * @throws MissingVariableError
  */
-export function fillCommand({ parts }: Template, lookup: VariableLookup): FilledCommand {
+export function fillCommand(template: Template, lookup: VariableLookup): FilledCommand {
+  return fillLine(template, lookup, []);
+}
+
+/** `bareWords` has the start of each piece in whose place the command accepts no string. */
+function fillLine(template: Template, lookup: VariableLookup, bareWords: readonly number[]): FilledCommand {
+  const { parts } = template;
   const variables = new Map<number, { readonly value: unknown }>();
   const partStarts: number[] = [];
   let line = '';
@@ -45,30 +53,66 @@ export function fillCommand({ parts }: Template, lookup: VariableLookup): Filled
   }
   const pieces = variables.size === 0 ? [] : listPieces(line);
   const replaced: { readonly piece: Piece; readonly variableAt: number; readonly end: number }[] = [];
+  /** The words that have quotes only to keep them strings: their positions in `text` and in `line`. */
+  const quotedWords = new Map<number, number>();
   let [text, copied] = ['', 0];
   for (const at of variables.keys()) {
     if (at < copied) continue;
-    // A variable after a syntax error is in no piece. The parser reports that error.
-    const piece = pieces.find(({ start, end }) => start <= at && at < end) ?? { start: at, end: at + 1, kind: 'word' };
+    // A variable after a syntax error is in no piece. Quotes keep it from completing a literal, as in `[t${rest}]`.
+    const piece = pieces.find(({ start, end }) => start <= at && at < end) ?? {
+      start: at,
+      end: at + 1,
+      kind: findUnclosed(line) === null ? 'JSON word' : 'word',
+    };
     const characters = line.slice(piece.start, piece.end).split('');
     const cells = characters.map((character, i) => variables.get(piece.start + i) ?? character);
-    text += line.slice(copied, piece.start) + encodePiece(piece, cells);
+    text += line.slice(copied, piece.start);
+    const encoded = encodePiece(piece, cells);
+    const needsQuotes = !bareWords.includes(piece.start) && wouldLoseStringType(cells, encoded);
+    if (needsQuotes) quotedWords.set(text.length, piece.start);
+    text += needsQuotes ? quote(encoded) : encoded;
     copied = piece.end;
     replaced.push({ piece, variableAt: at, end: text.length });
   }
+  text += line.slice(copied);
+  // Only the parser knows which words are counts or durations, for which it refuses quotes.
+  const refused = quotedWords.size === 0 ? undefined : quotedWords.get(findErrorPosition(text));
+  if (refused !== undefined) return fillLine(template, lookup, [...bareWords, refused]);
   const toLinePosition = (position: number) => {
     const previous = replaced.findLast(({ end }) => end <= position);
     const at = position - (previous?.end ?? 0) + (previous?.piece.end ?? 0);
     return Math.min(at, replaced.find(({ end }) => end > position)?.variableAt ?? at);
   };
   return {
-    text: text + line.slice(copied),
+    text,
     toSourcePosition(position) {
       const at = toLinePosition(position);
       const index = partStarts.findLastIndex((start) => start <= at);
       return (parts[index]?.offset ?? 0) + at - (partStarts[index] ?? 0);
     },
   };
+}
+
+/** Returns -1 for a valid command. */
+function findErrorPosition(line: string): number {
+  try {
+    parseCommand(line);
+    return -1;
+  } catch (error) {
+    if (!(error instanceof ConcordError)) throw error;
+    return Number(error.details['position']);
+  }
+}
+
+/** True if `word` joins a string variable into a number, a literal, or bytes without the template's own `hex:`. */
+function wouldLoseStringType(cells: readonly Cell[], word: string): boolean {
+  if (cells.length === 1 || !hasStringVariable(cells) || word !== joinCells(cells)) return false;
+  if (lexArgument(word)?.form !== 'bare' || joinCells(cells, () => PLACEHOLDER).startsWith('hex:')) return false;
+  return !isReadAsString(word);
+}
+
+function hasStringVariable(cells: readonly Cell[]): boolean {
+  return cells.some((cell) => typeof cell === 'object' && typeof cell.value === 'string');
 }
 
 function listPieces(line: string): Piece[] {
@@ -111,7 +155,8 @@ function encodePiece({ kind, isMisread }: Piece, cells: readonly Cell[]): string
     return kind === 'word' ? formatValue(value) : formatValue(value).replace(/\s/g, toEscapeSequence);
   }
   const text = joinCells(cells);
-  const isBare = kind === 'JSON word' ? /^[\w.+-]+$/.test(text) : canJoinWithoutQuotes(cells, text);
+  const isBare =
+    kind === 'JSON word' ? !hasStringVariable(cells) && /^[\w.+-]+$/.test(text) : canJoinWithoutQuotes(cells, text);
   return isBare ? text : quote(text);
 }
 
@@ -139,7 +184,10 @@ function canJoinWithoutQuotes(cells: readonly Cell[], text: string): boolean {
 
 /** True if the text parses as the same string without quotes, in either command syntax. */
 function canOmitQuotes(text: string): boolean {
-  if (!/^[^\s,()[\]{}"'#@-][^\s,()]*$/.test(text) || canBeMisread(text)) return false;
+  return /^[^\s,()[\]{}"'#@-][^\s,()]*$/.test(text) && !canBeMisread(text) && isReadAsString(text);
+}
+
+function isReadAsString(text: string): boolean {
   // `parseTypedValue` throws for digits that would not read back as typed.
   return tryOr(() => parseTypedValue(text) === text, false);
 }

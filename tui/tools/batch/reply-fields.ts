@@ -5,6 +5,7 @@ import { tryOr } from '../../platform/control-flow.js';
 import { findClosestName } from '../../syntax/closest-name.js';
 import { formatValue, toJson } from '../../syntax/format-value.js';
 import { parseJson } from '../../syntax/json.js';
+import { type FixedFields, getFixedFields } from './fixed-fields.js';
 import { asText, interpolateText, parseTemplate, type VariableLookup } from './template.js';
 
 const TOP_LEVEL_REPLY_FIELDS = [
@@ -88,9 +89,30 @@ export function getReplyField(reply: Reply, path: string): unknown {
   for (const segment of segments) values.push(getChild(values.at(-1), segment));
   const value = values.at(-1);
   // A check for an empty field would pass, so make sure that the path has no other meaning.
-  if (value == null)
-    for (const [i, parent] of values.slice(0, -1).entries()) checkStep(parent, segments.slice(i), path);
+  if (value != null) return value;
+  let fixed: FixedFields | undefined = getFixedFields(reply);
+  for (const [i, segment] of segments.entries()) {
+    const parent = values[i];
+    checkStep(parent, segments.slice(i), path);
+    if (Array.isArray(parent)) {
+      // After a missing row, a word can be the rest of the row's name.
+      if (values[i + 1] === undefined) break;
+      continue;
+    }
+    if (i > 0 && fixed?.size) checkFixedField(parent, segment, fixed, path);
+    fixed = fixed?.get(segment.text);
+  }
   return value;
+}
+
+/** A declared field can be absent, and a result can have more fields than it declares. @throws FieldPathError */
+function checkFixedField(parent: unknown, { text, kind, start }: Segment, fixed: FixedFields, path: string): void {
+  const names = [...new Set([...Object.keys(parent ?? {}), ...fixed.keys()])];
+  if (kind !== 'word' || names.includes(text) || (parent == null && /^(?:\d+|length)$/.test(text))) return;
+  const prefix = path.slice(0, start);
+  const closest = findClosestName(text, names);
+  const advice = closest === undefined ? `its fields are ${names.join(', ')}` : `did you mean ${prefix}.${closest}?`;
+  throw new FieldPathError(`${prefix} has no field ${text}; ${advice}`);
 }
 
 /** Checks the step from `parent` into the first of the remaining segments. @throws FieldPathError */

@@ -69,6 +69,51 @@ describe('a variable in a command', () => {
     expect(parseFilled('acquire a b --mode §,x', 's').flags).to.deep.equal({ mode: ['s', 'x'] });
   });
 
+  describe('that is joined with others', () => {
+    const values: Record<string, unknown> = { a: '1', b: '10', t: 'tr', u: 'ue', x: 'ex:00', n: 2 };
+    /** `<a>` stands for the variable `a`. */
+    const parse = (line: string) =>
+      parseCommand(fillCommand(parseTemplate(line.replace(/<(\w)>/g, '$${$1}')), (name) => values[name]).text);
+
+    it('stays a string where a value is expected', () => {
+      const words = { '<a><b>': '110', '<a>.<a>': '1.1', '<a>.<b>': '1.10', '<t><u>': 'true', '<n><a>': '21' };
+      for (const [word, value] of Object.entries({ ...words, '-<a>': '-1', '<n><n>': 22 })) {
+        for (const line of [`write k ${word}`, `trace write(k, ${word})`])
+          expect(parse(line).arguments, line).to.deep.equal({ key: 'k', value });
+        expect(parse(`enqueue [${word}]`).arguments, word).to.deep.equal({ x: [value] });
+        expect(parse(`job-update q 1 --body=${word}`).flags, word).to.deep.equal({ body: value });
+      }
+    });
+
+    it("does not complete bytes or a literal that the template's text begins", () => {
+      expect(parse('enqueue h<x>').arguments).to.deep.equal({ x: 'hex:00' });
+      expect(parse('enqueue tr<u>').arguments).to.deep.equal({ x: 'true' });
+      expect(() => parse('enqueue [tr<u>]')).to.throw('must be quoted');
+    });
+
+    it('is a number or duration where one is expected', () => {
+      const command = parse('write <a>0 <a>1 --if-version=<a>2 --expire <b>s');
+      expect(command.arguments).to.deep.equal({ key: '10', value: '11' });
+      expect(command.flags).to.deep.equal({ 'if-version': 12, expire: 10_000 });
+      expect(parse('peek q <a>0 --offset <a><b>')).to.nested.include({ 'arguments.n': 10, 'flags.offset': 110 });
+    });
+
+    it('can be one of several keys, unless two are equal', () => {
+      const body = { 1: 'tr', 10: 'ue' };
+      expect(parse('enqueue {<a>: <t>, <b>: <u>}').arguments).to.deep.equal({ x: body });
+      expect(parse('job-update q 1 --body={<a>:<t>,<b>:<u>}').flags).to.deep.equal({ body });
+      expect(() => parse('enqueue {<a>: 1, 1: 2}')).to.throw('the key "1" twice');
+    });
+  });
+
+  it('is refused inside `vars`, with its line', () => {
+    const parse = (value: string) =>
+      parseBatch(`version: 1\nvars:\n  v: a\n  w: ${withVariable(value)}\nsteps: [size]`, 'b.yaml', { set: new Map() });
+    for (const value of ['"§/x"', '[1, "§"]', '{ a: { b: "x§" } }', '{ "§": 1 }'])
+      expect(() => parse(value), value).to.throw(/^b.yaml:4:\d+: a value in `vars` cannot use a variable/);
+    expect(parse('{ a: ["$§"] }').clients[0]?.variables.get('w')).to.deep.equal({ a: [withVariable('§')] });
+  });
+
   it('is refused if it would be stored as another number, unless it is inside a map or list', () => {
     const parse = (value: string) => () =>
       parseBatch(`version: 1\nvars: { v: ${value} }\nsteps: [size]`, 'b.yaml', { set: new Map() });
@@ -141,6 +186,40 @@ describe('the path of a reply field', () => {
   it('reports a name or index that does not exist as empty', () => {
     for (const path of ['result.b.pdf', 'result["b.pdf"]', 'result.1', 'result[1].size', 'result["a.pdf"].expires'])
       expect(passesAsEmpty(path, [{ path: 'a.pdf', expires: null }]), path).to.equal(true);
+  });
+
+  it('fails for a field that an object with fixed fields does not have, and suggests the closest', () => {
+    const cases: [command: string, result: unknown, field: string, advice: string][] = [
+      ['stat f', { path: 'f', missing: [] }, 'result.mising', 'did you mean result.missing?'],
+      ['stat f', null, 'result.mising', 'did you mean result.missing?'],
+      ['write k 1', { key: 'k', version: 1 }, 'result.verison', 'did you mean result.version?'],
+      ['write k 1', { key: 'k', version: 1 }, 'result.zzz', 'its fields are key, version'],
+      ['write k 1', {}, 'error.cod', 'did you mean error.code?'],
+      ['keys', [], 'unavailable.grups', 'did you mean unavailable.groups?'],
+      ['ls', [{ path: 'a' }], 'result.a.expirs', 'did you mean result.a.expires?'],
+      ['read k --full', { value: 1 }, 'result.valeu', 'did you mean result.value?'],
+      ['trace read k', { spans: [{ who: 'a' }] }, 'result.spans.0.whoo', 'did you mean result.spans.0.who?'],
+    ];
+    for (const [command, result, field, advice] of cases)
+      expect(findDifference({ field, empty: true }, okReply(command, result))?.actual, field)
+        .to.have.property('text')
+        .that.contains(advice);
+  });
+
+  it("reports a missing key of the user's own data, a declared field or a quoted name as empty", () => {
+    const cases: [command: string, result: unknown, field: string][] = [
+      ['read k', { value: 1 }, 'result.valeu'],
+      ['dequeue', { a: 1 }, 'result.b'],
+      ['read k --full', { value: { a: 1 } }, 'result.value.b'],
+      ['peek q', [{ id: 1, body: { a: 1 } }], 'result.0.body.b'],
+      ['stat f', { metadata: {} }, 'result.metadata.owner'],
+      ['lines', [{ key: 'k', states: { n1: 'M' } }], 'result.k.states.n3'],
+      ['stat f', null, 'result.size'],
+      ['stat f', {}, 'result["other"]'],
+      ['stat f', {}, 'error.details.leader'],
+    ];
+    for (const [command, result, field] of cases)
+      expect(findDifference({ field, empty: true }, okReply(command, result)), field).to.equal(null);
   });
 
   it('fails a listing that lacks a shard, unless the step checks `unavailable`', () => {
