@@ -9,6 +9,7 @@ import { HOUR_MS, ScenarioApp, TOKEN } from '../../support/client/bullmq/scenari
 
 type Backend = library.IQueueBackend & {
   linkWorker(worker: { isRunning(): boolean }): void;
+  findKeptJob(token: string): unknown;
   ownClientIf(isDuplicate: boolean): void;
 };
 type Method = Exclude<
@@ -71,6 +72,7 @@ const OTHER_CALLS_BY_COUNT: Readonly<Record<number, Calls>> = {
     forQueue: ['other'],
     toKey: ['a'],
     ownClientIf: [false],
+    findKeptJob: [TOKEN],
     linkWorker: [{ isRunning: () => true }],
     parseNodeKey: ['bull:other:a'],
     clientName: [],

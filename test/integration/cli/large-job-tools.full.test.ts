@@ -95,7 +95,7 @@ describe('large jobs in the tools', function () {
 
   for (const line of ['dequeue', 'consume interrupted --auto-ack --n 2'])
     it(`keeps the messages if a download is interrupted: ${line}`, async () => {
-      const queue = cluster.queue(line.split(' ')[1] as string);
+      const queue = cluster.queue(line.split(' ')[1] ?? 'default');
       await queue.purge();
       const bodies = line === 'dequeue' ? [TEXT] : [TEXT, 1];
       const [first] = await queue.produceMany(bodies, { max_deliver: 1, ...RETAINED });
