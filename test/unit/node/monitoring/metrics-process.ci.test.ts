@@ -64,7 +64,8 @@ describe('process metrics', () => {
 
   it('increases resident_memory_bytes and external_memory_bytes when buffers are allocated', () => {
     expectIncrease('external_memory_bytes', () => Buffer.alloc(1 << 20, 1));
-    expectIncrease('resident_memory_bytes', () => Buffer.alloc(4 << 20, 1));
+    // The allocator first reuses the resident memory that earlier tests of this process have freed.
+    expectIncrease('resident_memory_bytes', () => Buffer.alloc(64 << 20, 1));
   });
 
   it('increases heap_used_bytes and heap_total_bytes when objects are allocated', () => {
