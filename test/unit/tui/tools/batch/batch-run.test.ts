@@ -109,7 +109,9 @@ describe('step execution in batch files', () => {
 
   it('fails a step if the field to capture is missing or the captures exceed the size limit', async () => {
     const missingField = await runBatchText(batchWithSteps('- run: size', '  capture: {x: result.id}'));
-    expect(onlyFailedStep(missingField).reason).to.equal('cannot capture x: result is the number 0, which has no fields');
+    expect(onlyFailedStep(missingField).reason).to.equal(
+      'cannot capture x: result is the number 0, which has no fields',
+    );
     const large = 'x'.repeat(900_000);
     const cluster = createQueueCluster({ 'queue.dequeue': [1, encode(large)] });
     const captures = ['a', 'b', 'c'].map((name) => `- {run: dequeue, capture: {${name}: result}}`);
