@@ -7,19 +7,22 @@ import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 
 /** The user is notified if bootstrapping takes longer than this, which is rare on most disks. */
 const SLOW_NOTICE_DELAY_MS = 10_000;
+/** The longest wait of a command that has no explicit timeout. */
+const BOOTSTRAP_WAIT_MS_MAX = 60_000;
 const POLL_INTERVAL_MS = 50;
 /** A node that does not report its status within this time is ignored by the bootstrap check. */
 const STATUS_TIMEOUT_MS = 1000;
 
-/** Resolves once the cluster has bootstrapped. Calls `onSlow` repeatedly if that takes more than 10 s. */
+/** Resolves once the cluster has bootstrapped, or cannot. Calls `onSlow` repeatedly if that takes more than 10 s. */
 export async function waitForBootstrap(
   cluster: Cluster,
+  canBootstrap: () => boolean,
   onSlow: () => void,
   signal: AbortSignal,
-  timeout_ms = Number.POSITIVE_INFINITY,
+  timeout_ms = BOOTSTRAP_WAIT_MS_MAX,
 ): Promise<void> {
   const startedAt = performance.now();
-  while (cluster.leaderOf(COORDINATION_GROUP) === '' && (await isBootstrapping(cluster))) {
+  while (cluster.leaderOf(COORDINATION_GROUP) === '' && canBootstrap() && (await isBootstrapping(cluster))) {
     if (performance.now() - startedAt > timeout_ms)
       throw new ConcordError(
         'TIMEOUT',

@@ -267,15 +267,17 @@ export class CommandCall {
 
   async awaitBootstrap(): Promise<void> {
     const supervisor = await this.supervisor();
-    // Do not wait if no local node is running or starting.
-    if (supervisor?.nodes.every(({ state }) => state !== 'running' && state !== 'starting')) return;
+    // The bootstrap needs every node. Without one, the command itself reports what is missing.
+    const canBootstrap = () =>
+      supervisor?.nodes.every(({ state }) => state === 'running' || state === 'starting') ?? true;
+    if (!canBootstrap()) return;
     const onSlow = () => this.reportProgress('waiting for the new cluster to elect its first leader');
     // A connection error is ignored here, because the command that needs the cluster reports it.
     const cluster = await this.cluster().catch(() => undefined);
     // The start of a local cluster does not count toward a command's timeout.
     const timeout_ms = supervisor === null ? this.explicit_timeout_ms : undefined;
     if (cluster !== undefined)
-      await this.awaitOrCancel(waitForBootstrap(cluster, onSlow, this.#signal, timeout_ms), true);
+      await this.awaitOrCancel(waitForBootstrap(cluster, canBootstrap, onSlow, this.#signal, timeout_ms), true);
   }
 
   /** Waits until `node` or the local cluster has replayed its log. The cluster's start does not count as a timeout. */

@@ -29,6 +29,15 @@ describe('CLI commands while a new cluster bootstraps', () => {
     expect(supervisor.requests).to.deep.equal([['kill', 'n1']]);
   });
 
+  it('does not wait while a local node is down, because the bootstrap needs every node', async () => {
+    const cluster = bootstrappingCluster(20);
+    const supervisor = new FakeSupervisor();
+    supervisor.nodes = supervisor.nodes.map((node) => (node.id === 'n1' ? { ...node, state: 'killed' } : node));
+    await runLine(createCommandContext(cluster, supervisor), 'enqueue 5');
+    expect(cluster.requests.at(-1)).to.include({ name: 'queue.enqueue' });
+    expect(pollCountOf(cluster)).to.be.below(20);
+  });
+
   it('starts a node without waiting for the bootstrap', async () => {
     const cluster = bootstrappingCluster(Number.POSITIVE_INFINITY);
     const supervisor = new FakeSupervisor();
