@@ -1,5 +1,8 @@
 /** Tests a real node that reaches a quota in the middle of a checkpoint. */
 import { randomBytes } from 'node:crypto';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
 import { expect } from 'chai';
 import { connect } from '../../../protocol/client/index.js';
 import { findFreeAddresses } from '../../../tui/supervisor/ports.js';
@@ -20,7 +23,11 @@ describeIf({ 'user namespaces': CAN_MOUNT_SMALL_DISK }, 'a quota that blocks a c
     const disk = await SmallDisk.mount(QUOTA_BYTES);
     const [listen = ''] = await findFreeAddresses(1);
     const settings = { id: 'n1', listen, data: `${disk.path}/data`, cluster: 'test', peers: `n1=${listen}` };
-    const node = new RealNode({ ...settings, flags: ['--segment-bytes', '1MiB'], runtime: ['--import', PRELOAD] });
+    // A log on the full disk would lose lines.
+    const logFile = join(mkdtempSync(join(tmpdir(), 'concord-quota-')), 'node.log');
+    const readLog = () => readFileSync(logFile, 'utf8');
+    const flags = ['--segment-bytes', '1MiB', '--log-file', logFile];
+    const node = new RealNode({ ...settings, flags, runtime: ['--import', PRELOAD] });
     try {
       await node.start();
       await using client = await connect({ nodes: [listen], timeout_ms: 30_000 });
@@ -31,13 +38,14 @@ describeIf({ 'user namespaces': CAN_MOUNT_SMALL_DISK }, 'a quota that blocks a c
           ({ code }) => !expect(code).to.equal('NO_SPACE'),
         );
       const added = (await Promise.all(Array.from({ length: JOB_COUNT }, add))).filter(Boolean).length;
-      const hasRestarted = () => node.log().some(({ msg }) => msg === 'restarting within the disk quota');
-      await until('the node restarts', hasRestarted, () => JSON.stringify(node.log().slice(-10)), 60_000);
+      const hasRestarted = () => readLog().includes('restarting within the disk quota');
+      await until('the node restarts', hasRestarted, readLog, 60_000);
       expect(await queue.purge()).to.equal(added);
-      await until('the node accepts a job', add, () => JSON.stringify(node.log().slice(-10)), 60_000);
+      await until('the node accepts a job', add, readLog, 60_000);
     } finally {
       await node.kill();
       disk.remove();
+      rmSync(dirname(logFile), { recursive: true });
     }
   });
 });
