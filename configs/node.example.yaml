@@ -53,7 +53,7 @@ ca: /etc/concord/ca.pem
 #replicas: 3
 # Former name of the replicas setting, the initial replication factor. Range: 1 to 9.
 #copies: 3
-# Backup file to restore as a new single-node cluster; ignored if the data directory already holds a node.
+# Backup file to restore as a new single-node cluster; later starts accept only the same path.
 #from:
 
 # --- Timing ---

@@ -21,8 +21,9 @@ import { transferDummyBuffer } from './runtime/buffer-transfer.js';
 import { FAST_GROWTH_GARBAGE_BYTES, watchHeap } from './runtime/heap.js';
 import {
   checkBootstrap,
-  explainIgnoredBackup,
+  checkOrigin,
   explainLostData,
+  recordOrigin,
   recordRestore,
   wouldBootstrap,
 } from './startup/bootstrap-guard.js';
@@ -225,12 +226,15 @@ async function main(args: readonly string[]): Promise<void> {
       const { restoreBackup, describeRestore } = await import('./startup/restore-backup.js');
       const advertisedAddress = config.advertise || config.listen;
       const restored = await restoreBackup(env, { id, cluster, data, from, advertisedAddress });
-      log.event(
-        restored === null ? 'backup not restored: the data directory already holds a node' : 'backup restored',
-        { from, ...(restored?.missingFiles ? { missing_files: restored.missingFiles } : {}) },
-      );
-      const outcome = restored === null ? explainIgnoredBackup(config) : describeRestore(restored);
-      if (outcome !== undefined) printError(`concord-node ${id}: ${outcome}`);
+      if (restored === null) checkOrigin(config);
+      else {
+        recordOrigin(config);
+        log.event('backup restored', {
+          from,
+          ...(restored.missingFiles ? { missing_files: restored.missingFiles } : {}),
+        });
+        printError(`concord-node ${id}: ${describeRestore(restored)}`);
+      }
       if (!recordRestore(config)) {
         const risk = `otherwise, if ${data} is lost, ${from} will be restored again as a second cluster`;
         printError(`concord-node ${id}: replace the setting \`from\` with \`join\` now: ${risk}`);

@@ -3,11 +3,13 @@
  * cluster with several initial members. A node that bootstraps alone needs no consent, so the evidence of its first
  * start must be outside the data directory.
  */
-import { appendFileSync, existsSync, readFileSync, statSync } from 'node:fs';
+import { appendFileSync, existsSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { ConcordError } from '../../protocol/errors.js';
 import type { NodeConfig, ResolvedConfig } from '../config/config.js';
 import { MissingDataError } from '../config/exit-codes.js';
 import { identityPath } from '../storage/identity.js';
+import { ORIGIN_FILE } from '../storage/node-files.js';
 
 /** The header of a settings file from `concord-node setup`. Release 0.2.0 wrote it without `bootstrap: false`. */
 export const SETUP_HEADER = '# Written by `concord-node setup`.';
@@ -58,10 +60,18 @@ export function explainLostData(error: Error, location: NodeIdAndDirectory & Pic
   return isLost ? lostDataError(location, `the cluster rejects it (${error.message})`) : error;
 }
 
-/** Returns the warning for a backup that the node ignores, or undefined if this is a restart with the same backup. */
-export function explainIgnoredBackup(config: NodeIdAndDirectory & Pick<NodeConfig, 'from'>): string | undefined {
-  if (wasRestored(config)) return undefined;
-  return `${config.from} was not restored, because ${config.data} already holds a node. To restore it, stop all nodes, and start this one with a new, empty data directory`;
+/** Records in the data directory which backup it came from, because the backup's own folder can be read-only. */
+export function recordOrigin({ data, from }: Pick<NodeConfig, 'data' | 'from'>): void {
+  writeFileSync(join(data, ORIGIN_FILE), from, { flush: true });
+}
+
+/** @throws ConcordError BAD_CONFIG unless the existing node was restored from `from`, which makes this a restart */
+export function checkOrigin(config: NodeIdAndDirectory & Pick<NodeConfig, 'from'>): void {
+  if (readIfPossible(join(config.data, ORIGIN_FILE)) === config.from || wasRestored(config)) return;
+  throw new ConcordError(
+    'BAD_CONFIG',
+    `${config.from} was not restored, because ${config.data} already holds a node. To restore it, stop all nodes, and start this one with a new, empty data directory. To start the existing node, replace --from with --join and the address of any member`,
+  );
 }
 
 /** Records next to the backup that a node has started with it, so a lost disk cannot restore it. False if that fails. */

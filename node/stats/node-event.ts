@@ -4,7 +4,6 @@ export type NodeEvent =
   | 'accepting new keys'
   | 'audit'
   | 'backup aborted'
-  | 'backup not restored: the data directory already holds a node'
   | 'backup restored'
   | 'certificate locks users out'
   | 'certificate not taken'

@@ -10,6 +10,8 @@ export const IDENTITY_FILE = 'identity.json';
 export const DISK_PROBE_FILE = 'disk-probe';
 /** Marks the data of a second cluster that was bootstrapped by mistake. The node does not start while it exists. */
 export const SECOND_CLUSTER_FILE = 'second-cluster';
+/** Holds the path of the backup from which the node was restored. */
+export const ORIGIN_FILE = 'restored-from';
 
 /** A `state` entry is a directory of user data, and an `auxiliary` entry holds none. */
 export type NodeFileKind = 'state' | 'auxiliary';
@@ -29,6 +31,7 @@ const NODE_FILES: Readonly<Record<NodeFileKind, readonly string[]>> = {
     `${IDENTITY_FILE}.deleted`,
     DISK_PROBE_FILE,
     SECOND_CLUSTER_FILE,
+    ORIGIN_FILE,
     'node.log',
     'node.log.old',
     // The directory lock.

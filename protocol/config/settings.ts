@@ -167,7 +167,7 @@ export const SETTINGS = {
     kind: 'path',
     default: '',
     part: 'new clusters',
-    meaning: 'backup file to restore as a new single-node cluster; ignored if the data directory already holds a node',
+    meaning: 'backup file to restore as a new single-node cluster; later starts accept only the same path',
   },
   replace_ms: {
     kind: 'number',

@@ -109,6 +109,9 @@ describe('backup and restore', function () {
       expect(await new ChildProgram(CLI_PROGRAM, '--connect', listen, 'backup', secondBackup).ended).to.equal(0);
       await restoredClient.close();
       await restored.stop();
+      const refusal = await restored.startExpectingExit({ flags: [...plan.flags, '--from', secondBackup] });
+      expect(refusal.code).to.equal(2);
+      expect(refusal.stderr).to.include('second.backup was not restored');
       rmSync(join(cluster.directory, 'm1'), { recursive: true });
       await restored.start({ flags: [...plan.flags, '--from', secondBackup] });
       await using twiceRestoredClient = await connect({ nodes: [listen], timeout_ms: 30_000 });

@@ -7,8 +7,9 @@ import { resolveConfig } from '../../../../node/config/config.js';
 import { Bootstrap } from '../../../../node/network/bootstrap.js';
 import {
   checkBootstrap,
-  explainIgnoredBackup,
+  checkOrigin,
   explainLostData,
+  recordOrigin,
   recordRestore,
 } from '../../../../node/startup/bootstrap-guard.js';
 import { chooseRejoinId } from '../../../../node/startup/rejoin.js';
@@ -61,14 +62,19 @@ describe('a node with an empty data directory', () => {
     checkBootstrap({ ...resolved, config: { ...resolved.config, data: join(directory, 'other') } });
   });
 
-  it('warns that a backup is ignored on a used directory, but not at each restart with that backup', () => {
-    const backup = join(directory, 'tuesday.backup');
-    writeFileSync(backup, '');
-    const { config } = loadSettings(`from: ${backup}\n`);
-    expect(explainIgnoredBackup(config)).to.match(/tuesday.backup was not restored, because .* already holds a node/);
-    recordRestore(config);
-    expect(explainIgnoredBackup(config)).to.equal(undefined);
-  });
+  for (const [place, record] of [
+    ['in the data directory', recordOrigin],
+    ['next to the backup', recordRestore],
+  ] as const)
+    it(`accepts on a used directory only the backup whose restore is recorded ${place}`, () => {
+      const backup = join(directory, 'tuesday.backup');
+      writeFileSync(backup, '');
+      const { config } = loadSettings(`from: ${backup}\n`);
+      expect(() => checkOrigin(config)).to.throw(/tuesday.backup was not restored, because .* already holds a node/);
+      record(config);
+      checkOrigin(config);
+      expect(() => checkOrigin({ ...config, from: join(directory, 'friday.backup') })).to.throw(/was not restored/);
+    });
 
   it("stops if a peer that joined after the bootstrap knows this node's ID with a different incarnation", () => {
     const bootstrap = new Bootstrap(newIdentity('shop', 'n1', 'new'), ['n1', 'n2', 'n3'], 1);
