@@ -7,6 +7,7 @@ import { isAddress, isLoopback, parseAddress, toLocalAddress } from '../../proto
 import { splitList } from '../../protocol/util/comma-list.js';
 import type { FaultMode } from '../supervisor/types.js';
 import { type CommandPlace, DEFAULT_PLACE } from '../syntax/advice.js';
+import { formatWholeDays, WAIT_MS_MAX } from '../syntax/limits.js';
 import { parseWaitTime } from '../syntax/value.js';
 import type { LoginSource } from './login.js';
 
@@ -193,6 +194,9 @@ function parseAddresses(text: string): string[] {
 
 export function parseTimeout(text: string): number {
   const ms = parseWaitTime(text);
-  if (ms === undefined || ms === 0) throw new InvalidArgumentError('Expected a duration such as 200ms, 5s, 2m or 1h.');
+  if (ms === undefined || ms === 0)
+    throw new InvalidArgumentError(
+      `Expected a duration such as 200ms, 5s, 2m or 1h, of at most ${formatWholeDays(WAIT_MS_MAX)}.`,
+    );
   return ms;
 }

@@ -14,6 +14,9 @@ export const LONG_DURATION_MS_MAX = 36_500 * DAY_MS;
 /** Maximum wait time, about 24 days, which is the limit of a Node.js timer. */
 export const WAIT_MS_MAX = 2 ** 31 - 1;
 
+/** Formats the maximum of a duration as the longest valid input in days, such as `24d`. */
+export const formatWholeDays = (max_ms: number) => `${Math.floor(max_ms / DAY_MS)}d`;
+
 export const LINE_BYTES_MAX = 1 << 20;
 
 /** The next step for a command line that is too long. */

@@ -14,8 +14,8 @@ import type { ArgumentKinds, ArgumentSpec, FlagSpec, MessageArgument } from './c
 import { readLiteral } from './json.js';
 import { type Token, textOf } from './lexer.js';
 import {
-  DAY_MS,
   DURATION_MS_MAX,
+  formatWholeDays,
   LISTED_ROWS_MAX,
   LONG_DURATION_MS_MAX,
   SEMAPHORE_PERMITS_MAX,
@@ -112,7 +112,7 @@ export function readValue(token: Token, parameter: ArgumentSpec | FlagSpec): unk
     case 'time':
       return readTime(token, parameter.name);
     case 'wait':
-      return Math.min(readDuration(token, parameter, LONG_DURATION_MS_MAX), WAIT_MS_MAX);
+      return readDuration(token, parameter, WAIT_MS_MAX);
     case 'percent':
       return readPercent(token, parameter.name);
     case 'sides':
@@ -238,11 +238,11 @@ function keywordsOf(parameter: ArgumentSpec | FlagSpec): readonly string[] {
 
 function readDuration(token: Token, parameter: ArgumentSpec | FlagSpec, max_ms: number): number {
   const { name } = parameter;
-  const expected = ['a duration such as 200ms, 5s, 2m, 1h or 30d', ...keywordsOf(parameter)].join(', or ');
+  const expected = ['a duration such as 200ms, 5s, 2m, 1h or 7d', ...keywordsOf(parameter)].join(', or ');
   const duration_ms = token.form === 'bare' ? parseDuration(token.text) : undefined;
   if (duration_ms === undefined)
     throw usageError(`${name} must be ${expected}, got ${quoteTruncated(token.text)}`, token.start);
-  if (duration_ms > max_ms) throw usageError(`${name} must be at most ${Math.floor(max_ms / DAY_MS)}d`, token.start);
+  if (duration_ms > max_ms) throw usageError(`${name} must be at most ${formatWholeDays(max_ms)}`, token.start);
   return duration_ms;
 }
 
@@ -261,10 +261,10 @@ export function parseDuration(text: string): number | undefined {
   return /^(\d+[a-z]+|0)$/.test(text) ? parseQuantity(text, 'ms') : undefined;
 }
 
-/** Parses a duration and caps it at `WAIT_MS_MAX`. Returns undefined if it is invalid. */
+/** Parses a duration. Returns undefined if it is invalid or exceeds `WAIT_MS_MAX`. */
 export function parseWaitTime(text: string): number | undefined {
   const duration_ms = parseDuration(text);
-  return duration_ms === undefined ? undefined : Math.min(duration_ms, WAIT_MS_MAX);
+  return duration_ms !== undefined && duration_ms <= WAIT_MS_MAX ? duration_ms : undefined;
 }
 
 function readPercent(token: Token, name: string): number {

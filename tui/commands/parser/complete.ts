@@ -270,7 +270,7 @@ function completeByKind(
     case 'duration':
     case 'span':
     case 'wait':
-      return ['200ms', '5s', '2m', '1h', '30d'].map((text) => ({ text, help: 'a duration' }));
+      return ['200ms', '5s', '2m', '1h', '7d'].map((text) => ({ text, help: 'a duration' }));
     default:
       return [];
   }

@@ -1,6 +1,7 @@
 /** Reads the counts and durations of a batch file, which can be literals or refer to variables in `vars`. */
 
-import { parseWaitTime } from '../../syntax/value.js';
+import { formatWholeDays, WAIT_MS_MAX } from '../../syntax/limits.js';
+import { parseDuration, parseWaitTime } from '../../syntax/value.js';
 import type { BatchErrors, BatchSource, ValuePath } from './source.js';
 import { interpolateText, MissingVariableError, parseTemplate } from './template.js';
 import { reportUndefinedVariable } from './undefined-variables.js';
@@ -41,9 +42,11 @@ export class QuantityReader {
     const value = this.#substituteVariables(raw, path);
     const ms = typeof value === 'string' ? parseWaitTime(value) : undefined;
     if (ms !== undefined) return ms;
+    const isTooLong = typeof value === 'string' && parseDuration(value) !== undefined;
+    const expected = isTooLong ? `of at most ${formatWholeDays(WAIT_MS_MAX)}` : 'such as 200ms, 5s or 2m';
     const advice = typeof value === 'number' ? `: add a unit, as in ${value}s or ${value}ms` : '';
     if (value !== undefined)
-      this.#reject(raw, path, `expected a duration such as 200ms, 5s or 2m, got ${JSON.stringify(value)}${advice}`);
+      this.#reject(raw, path, `expected a duration ${expected}, got ${JSON.stringify(value)}${advice}`);
     return fallback_ms;
   }
 

@@ -4,9 +4,9 @@ import { type LockMode, WAIT_MS } from '../../../protocol/client/index.js';
 import { discountClockDrift } from '../../../protocol/platform/clock.js';
 import { findLockMode, LOCK_MODE_RULE, LOCK_SERVICE } from '../../../protocol/schema/services/locks.js';
 import { addGlobalOptions } from '../../config/global-options.js';
-import { DURATION_MS_MAX } from '../../syntax/limits.js';
+import { DURATION_MS_MAX, formatWholeDays, WAIT_MS_MAX } from '../../syntax/limits.js';
 import { LOCK_MODE_HELP } from '../../syntax/locks.js';
-import { NEVER, parseDuration, parseWaitTime } from '../../syntax/value.js';
+import { NEVER, parseDuration } from '../../syntax/value.js';
 
 const NOTE_LENGTH_MAX = LOCK_SERVICE.limits.note_length_max.value;
 
@@ -131,12 +131,13 @@ const WITH_LOCK_HELP = [
 ].join('\n');
 
 // Commander passes an option's previous value as a second argument, which these parsers must ignore.
-const parseWait = (text: string) => checkDuration(parseWaitTime(text));
-const parseDurationOption = (text: string) => checkDuration(parseDuration(text));
+const parseWait = (text: string) => readDuration(text, WAIT_MS_MAX);
+const parseDurationOption = (text: string) => readDuration(text, DURATION_MS_MAX);
 
-function checkDuration(ms: number | undefined): number {
-  if (ms === undefined || ms > DURATION_MS_MAX)
-    throw new InvalidArgumentError('Expected a duration such as 200ms, 5s or 2m.');
+function readDuration(text: string, max_ms: number): number {
+  const ms = parseDuration(text);
+  if (ms === undefined) throw new InvalidArgumentError('Expected a duration such as 200ms, 5s or 2m.');
+  if (ms > max_ms) throw new InvalidArgumentError(`Expected at most ${formatWholeDays(max_ms)}.`);
   return ms;
 }
 

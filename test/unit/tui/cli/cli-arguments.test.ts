@@ -245,6 +245,14 @@ describe('concord command line', () => {
     });
   });
 
+  it('refuses a wait above the maximum timer duration, and names the maximum', async () => {
+    for (const flag of ['--wait', '--kill-after', '--timeout']) {
+      errorOutput = '';
+      await runCli('with-lock', 'build', flag, '25d', '--', 'make').catch(() => {});
+      expect(errorOutput, flag).to.contain('at most 24d');
+    }
+  });
+
   it('uses the last value if a duration option of `with-lock` is repeated', async () => {
     const flags = ['--wait', '--hold', '--delay', '--kill-after'].flatMap((flag) => [flag, '1s', flag, '2s']);
     const { options } = await runCli('with-lock', 'build', ...flags, '--', 'make');

@@ -66,7 +66,7 @@ describe('Redis or etcdctl command typed into Concord', () => {
     ['incr visits', 'UNKNOWN_WORD', '`increment <key> [by]`'],
     ['persist city', 'UNKNOWN_WORD', '`expire <key> never`'],
     ['txn', 'UNKNOWN_WORD', '`transaction <json>`'],
-    ['expire city 60', 'USAGE', '1h or 30d, or never'],
+    ['expire city 60', 'USAGE', '1h or 7d, or never'],
     ['setex city 60 Oslo', 'UNKNOWN_WORD', '--expire 60s'],
     ['lpush jobs 5', 'UNKNOWN_WORD', '`produce <queue> <body>`'],
     ['rpop jobs', 'UNKNOWN_WORD', '`consume <queue> --auto-ack`'],

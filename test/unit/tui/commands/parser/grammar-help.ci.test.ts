@@ -71,7 +71,7 @@ describe('command completion', () => {
     expect(completionsFor('log(5) --f')).to.deep.equal(['--from']);
     expect(completionsFor('log --group ')).to.deep.equal(['c', 's0']);
     expect(completionsFor('log --group s')).to.deep.equal(['s0']);
-    expect(completionsFor('dequeue --wait ')).to.deep.equal(['200ms', '5s', '2m', '1h', '30d']);
+    expect(completionsFor('dequeue --wait ')).to.deep.equal(['200ms', '5s', '2m', '1h', '7d']);
     expect(completionsFor('log -- ')).to.deep.equal([]);
   });
 

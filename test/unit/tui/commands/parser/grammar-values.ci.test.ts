@@ -191,19 +191,21 @@ describe('parsing of values', () => {
       expect(errorPositionOf(`dequeue --wait ${text}`), text).to.equal(15);
   });
 
-  it('accepts long durations for expiry and delay, and caps waits at the maximum timer duration', () => {
+  it('accepts long durations for expiry and delay, and refuses a wait above the maximum timer duration', () => {
     const day = 86_400_000;
     expect(parseCommand('write k v --expire 30d').flags).to.include({ expire: 30 * day });
     expect(parseCommand('produce q v --delay 720h --every 365d').flags).to.include({
       delay: 30 * day,
       every: 365 * day,
     });
-    expect(parseCommand('acquire k --hold 30d --wait 30d --timeout 720h').flags).to.deep.equal({
+    expect(parseCommand('acquire k --hold 30d --wait 24d --timeout 2147483647ms').flags).to.deep.equal({
       hold: 30 * day,
-      wait: 2 ** 31 - 1,
+      wait: 24 * day,
       timeout: 2 ** 31 - 1,
     });
     expect(errorPositionOf('acquire k --hold 50d')).to.equal(17);
+    expect(() => parseCommand('acquire k --wait 25d')).to.throw('wait must be at most 24d');
+    expect(() => parseCommand('acquire k --timeout 2147483648ms')).to.throw('timeout must be at most 24d');
   });
 });
 

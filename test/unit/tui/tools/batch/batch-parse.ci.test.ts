@@ -173,6 +173,12 @@ steps:
     ]);
   });
 
+  it('refuses a duration above the maximum timer duration', () => {
+    expect(parseErrors(`drill: {outage: 25d}\n${batchWithSteps('- size')}`)).to.deep.equal([
+      '1:17 expected a duration of at most 24d, got "25d"',
+    ]);
+  });
+
   it('expands `count` into copies of a client, each with its own name and index', () => {
     const batch = parseText('version: 1\nclients:\n  - {name: a, count: 2, steps: [size]}\n  - {name: b}\n');
     expect(
