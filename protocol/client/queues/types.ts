@@ -173,7 +173,7 @@ export interface NackOptions extends CallOptions {
   readonly release?: boolean;
   /**
    * The cause of the failure: an Error or any other value. The queue stores its message and stack trace, with
-   * those of its `cause` chain, as the job's last error. Ignored with `release`. Default: none.
+   * those of its `cause` chain, as the job's last error. With `release`, the call fails with INVALID. Default: none.
    */
   readonly error?: unknown;
 }
@@ -229,8 +229,8 @@ export interface Message<Job = unknown, Result = unknown> extends DeliveredJob, 
    */
   extend(visibility_ms?: number, options?: CallOptions): Promise<number>;
   /**
-   * Moves the message to the dead-letter queue without retrying it. `queue.dead()` returns the first 255 characters of
-   * `reason`. For an error, the reason is its message and those of its causes.
+   * Moves the message to the dead-letter queue without retrying it. `queue.dead()` returns `reason`, which ends in
+   * `... [truncated]` if it exceeded 255 characters. For an error, the reason is its message and those of its causes.
    * @throws ConcordError STALE_RECEIPT if the message has been redelivered
    */
   reject(reason?: string | Error, options?: CallOptions): Promise<void>;

@@ -43,7 +43,6 @@ import type { ThrottleOptions } from '../throttle-types.js';
 import { checkPauseDuration, isGroupScope } from '../throttling.js';
 import type { AckOptions, FollowUpMessage, Message, NackOptions, NackResult } from '../types.js';
 import { type AckBatcher, isLateAck, toAckError } from './ack-batcher.js';
-import { describeError } from './error-description.js';
 import type { DeliveryKey, InFlightMessages } from './in-flight-messages.js';
 import type { RetentionCheck } from './retention-check.js';
 import * as settlements from './settlements.js';
@@ -239,10 +238,8 @@ export class Delivery<Job> implements Message<Job> {
       const nackOptions: NackOptions | undefined = types.isNativeError(rawOptions) ? { error: rawOptions } : rawOptions;
       const checked = checkOptions(QUEUE_OPTION_NAMES.nack.check(nackOptions, surplus));
       const { error, ...options } = checked;
-      const release = checked.release === true;
-      const failure = error === undefined || error === null || release ? undefined : describeError(error);
-      const settlement = settlements.nack(this.#deliveryKey, checked, failure);
-      if (!release) this.reportedFailure = error ?? 'the job was nacked';
+      const settlement = settlements.nack(this.#deliveryKey, checked, error);
+      if (checked.release !== true) this.reportedFailure = error ?? 'the job was nacked';
       return await this.#send(settlement, options, ACK_POLICY, (result) => this.#recordNack(result));
     });
   }
@@ -271,9 +268,8 @@ export class Delivery<Job> implements Message<Job> {
   reject(reason: string | Error = '', rawOptions?: CallOptions, ...surplus: unknown[]): Promise<void> {
     return this.#settleOrWarn('reject', 'returned', () => {
       this.reportedFailure = reason || 'the job was rejected';
-      const [text] = describeError(reason);
       const options = QUEUE_OPTION_NAMES.reject.check(rawOptions, surplus);
-      const settlement = settlements.reject(this.#deliveryKey, text, options);
+      const settlement = settlements.reject(this.#deliveryKey, reason, options);
       return this.#send(settlement, options, ACK_POLICY, (result) => void this.#recordNack(result));
     });
   }

@@ -1,7 +1,7 @@
 /** Converts a thrown value and its causes to the reason and the stack trace that a queue stores. */
 import { clipText } from '../../../encoding/fields.js';
 import { QUEUE_SERVICE } from '../../../schema/services/queues/queues.js';
-import { attempt, describeThrown } from '../../../util/thrown-value.js';
+import { attempt, describeThrown, ownTextOf } from '../../../util/thrown-value.js';
 
 const { reason_length_max, stack_length_max } = QUEUE_SERVICE.limits;
 /** Ends the search for causes, because a getter can create a new cause each time. */
@@ -9,6 +9,7 @@ const VISITED_ERRORS_MAX = 100;
 /** More errors than this would leave too few characters for each. */
 const DESCRIBED_ERRORS_MAX = 5;
 const AGGREGATED_ERRORS_MAX = 3;
+const TRUNCATION_MARK = '... [truncated]';
 
 /** The labels that introduce an error in the reason and in the stack trace. */
 const LABELS = {
@@ -25,17 +26,22 @@ interface ChainedError {
   readonly label: (typeof LABELS)[keyof typeof LABELS];
 }
 
-/** Returns the message and stack trace of any thrown value, with those of its causes, truncated to their limits. */
+/**
+ * Returns the message and stack trace of any thrown value, with those of its causes. Long text is truncated and marked
+ * instead of refused, because a worker must be able to report any failure.
+ */
 export function describeError(error: unknown): [reason: string, stack: string] {
   const chain = listChain(error).map(({ value, label }) => ({
     label,
-    message: describeThrown(value),
+    // One character more than can be stored, so that the cut is marked.
+    message: attempt(() => ownTextOf(value))?.slice(0, stack_length_max.value + 1) ?? describeThrown(value),
     stack: stringProperty(value, 'stack'),
   }));
   const reasons = chain.map(({ label, message }) => label.reason + message);
   const stacks = chain.map(({ label, message, stack }) => label.stack + (stack || message));
-  const hasStack = chain.some(({ stack }) => stack !== '');
-  return [joinWithin(reasons, reason_length_max.value), hasStack ? joinWithin(stacks, stack_length_max.value) : ''];
+  // The stack has more room, so it also keeps a message that is too long for the reason.
+  const needsStack = chain.some(({ stack }) => stack !== '') || reasons.join('').length > reason_length_max.value;
+  return [joinWithin(reasons, reason_length_max.value), needsStack ? joinWithin(stacks, stack_length_max.value) : ''];
 }
 
 /** Returns an error and its causes, including the members of an `AggregateError`. */
@@ -76,7 +82,12 @@ function joinWithin(parts: readonly string[], length_max: number): string {
     if (length > share) break;
     remaining -= length;
   }
-  return parts.map((part) => clipText(part, share)).join('');
+  return parts.map((part) => truncate(part, share)).join('');
+}
+
+function truncate(text: string, length_max: number): string {
+  const mark = text.length > length_max ? TRUNCATION_MARK : '';
+  return clipText(text, length_max - mark.length) + mark;
 }
 
 function stringProperty(value: unknown, name: string): string {

@@ -2,7 +2,6 @@
  * Builds the command that settles a receipt, and reads its result. The library, the CLI and the gateway differ only in
  * how they send it.
  */
-import { clipText } from '../../../encoding/fields.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../../schema/operations.js';
 import type { OptionsOf } from '../../../schema/primitives/params.js';
 import { ADDRESSED_JOB, type AddressedJob } from '../../../schema/services/queues/jobs.js';
@@ -13,10 +12,12 @@ import {
   REJECT_PARAMS,
 } from '../../../schema/services/queues/queue-delivery.js';
 import { RETURN_RESULT } from '../../../schema/services/queues/queue-fields.js';
-import { PRIORITY, QUEUE_LIMIT_DECLARATIONS } from '../../../schema/services/queues/queue-model.js';
+import { PRIORITY } from '../../../schema/services/queues/queue-model.js';
+import { throwInvalid } from '../../session/arguments.js';
 import { encoderOf } from '../../session/params.js';
 import { hasOnlyOptions, optionOf } from '../job-options.js';
 import type { AckResults } from './ack-batcher.js';
+import { describeError } from './error-description.js';
 import type { DeliveryKey } from './in-flight-messages.js';
 
 export interface Settlement<T> {
@@ -35,7 +36,6 @@ const encodeNack = encoderOf(NACK_PARAMS);
 const encodeFail = encoderOf(FAIL_PARAMS);
 const encodeReject = encoderOf(REJECT_PARAMS);
 const encodeExtend = encoderOf(EXTEND_PARAMS);
-const clipReason = (reason: string) => clipText(reason, QUEUE_LIMIT_DECLARATIONS.reason_length_max.value);
 
 function settlement<N extends OperationName, T>(
   name: N,
@@ -71,22 +71,23 @@ export function ack(
   }));
 }
 
-/** The queue stores `failure` as the job's last error, unless the job is released. */
-export function nack(
-  [id, delivery]: DeliveryKey,
-  options: OptionsOf<typeof NACK_PARAMS>,
-  failure?: readonly [reason: string, stack: string],
-) {
+/** The queue stores `error` as the job's last error. @throws ConcordError INVALID if the job is also released */
+export function nack([id, delivery]: DeliveryKey, options: OptionsOf<typeof NACK_PARAMS>, error?: unknown) {
   const release = options.release === true;
-  if (failure === undefined || release)
+  if (error === undefined || error === null)
     return settlement('queue.nack', encodeNack({ id, delivery, release }, options), RETURN_RESULT.toFields);
-  const [reason, stack] = failure;
-  const argument = encodeFail({ id, delivery, reason: clipReason(reason), stack }, options);
+  if (release)
+    throwInvalid(
+      'a nack with `release` cannot store an error or a reason: pass `release` without it, or omit `release` to count a failure',
+    );
+  const [reason, stack] = describeError(error);
+  const argument = encodeFail({ id, delivery, reason, stack }, options);
   return settlement('queue.fail', argument, RETURN_RESULT.toFields);
 }
 
-export function reject([id, delivery]: DeliveryKey, reason: string, options?: OptionsOf<typeof REJECT_PARAMS>) {
-  const argument = encodeReject({ id, delivery, reason: clipReason(reason) }, options);
+export function reject([id, delivery]: DeliveryKey, error: unknown, options?: OptionsOf<typeof REJECT_PARAMS>) {
+  const [reason] = describeError(error);
+  const argument = encodeReject({ id, delivery, reason }, options);
   return settlement('queue.reject', argument, (state) => ({ state, again_ms: 0 }));
 }
 

@@ -305,7 +305,7 @@ export const QUEUE_COMMANDS = {
       {
         name: 'reason',
         kind: 'text',
-        help: 'why the message is rejected; the `dead` command shows this text',
+        help: 'why the message is rejected; the `dead` command shows this text, marked as truncated above 255 characters',
         optional: true,
       },
     ],

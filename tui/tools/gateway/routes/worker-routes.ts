@@ -42,7 +42,9 @@ const RECEIPT = z.string().describe('Identifies one delivery of a job.');
 const REASON = z
   .string()
   .default('')
-  .describe(`Why the job failed. The queue keeps ${reason_length_max.value} characters.`);
+  .describe(
+    `Why the job failed. Above ${reason_length_max.value} characters, the stored reason ends in "... [truncated]".`,
+  );
 const EXTEND_HELP = 'the new visibility timeout (default: 0, the timeout of consume or of the last extend)';
 const example = { receipt: 's1.mail.1.1' };
 
@@ -182,7 +184,10 @@ export const WORKER_ROUTES = [
     body: { receipt: RECEIPT, reason: REASON, ...schemaOf(NACK_PARAMS.options) },
     example: { ...example, reason: 'the mail server is down' },
     result: z.object({ state: JOB_STATE, again_ms: integer('The time until the job can be redelivered.') }),
-    run: (call) => send(call, nack(parseDelivery(call), call.body, [call.body.reason, ''])),
+    run(call) {
+      const { reason, release } = call.body;
+      return send(call, nack(parseDelivery(call), call.body, release && reason === '' ? undefined : reason));
+    },
   }),
   defineRoute({
     id: 'rejectJob',

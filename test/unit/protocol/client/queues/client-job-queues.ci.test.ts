@@ -143,11 +143,22 @@ describe('client job queues', () => {
       expect(queuedMessages()[0]).to.include({ state: 'ready', failures: 0 });
     });
 
-    it('truncates the reason of a rejection to 255 characters', async () => {
+    it('refuses a release with an error before it sends anything, and leaves the message to be settled', async () => {
+      await produce('a');
+      const [message] = await env.result(cluster.queue('jobs').consume());
+      const error = await env.failure<Error>(Promise.resolve(message?.nack({ release: true, error: 'busy' })));
+      expect(error).to.include({ code: 'INVALID' });
+      expect(error.message).to.contain('omit `release`');
+      expect([...argumentsOf('queue.nack'), ...argumentsOf('queue.fail')]).to.eql([]);
+      await env.result(Promise.resolve(message?.nack({ release: true })));
+      expect(queuedMessages()[0]).to.include({ state: 'ready', failures: 0 });
+    });
+
+    it('marks the reason of a rejection that it truncates to 255 characters', async () => {
       await produce('a');
       const [message] = await env.result(cluster.queue('jobs').consume());
       await env.result(Promise.resolve(message?.reject('x'.repeat(300))));
-      expect(argumentsOf('queue.reject')).to.eql([[1, 1, 'x'.repeat(255)]]);
+      expect(argumentsOf('queue.reject')).to.eql([[1, 1, `${'x'.repeat(240)}... [truncated]`]]);
     });
 
     it('applies the options of a nack that the options object inherits', async () => {

@@ -21,7 +21,16 @@ async function warningOf(thrown: unknown): Promise<string> {
 describe('the description of a thrown value', () => {
   it('is the message and the stack trace of an error without a cause', () => {
     const error = Object.assign(new Error('m'.repeat(300)), { stack: 's'.repeat(3000) });
-    expect(describeError(error)).to.deep.equal(['m'.repeat(255), 's'.repeat(2000)]);
+    expect(describeError(error)).to.deep.equal([
+      `${'m'.repeat(240)}... [truncated]`,
+      `${'s'.repeat(1985)}... [truncated]`,
+    ]);
+  });
+
+  it('keeps a text in the stack only if it is too long for the reason', () => {
+    expect(describeError('m'.repeat(255))).to.deep.equal(['m'.repeat(255), '']);
+    expect(describeError('m'.repeat(256))).to.deep.equal([`${'m'.repeat(240)}... [truncated]`, 'm'.repeat(256)]);
+    expect(describeError('m'.repeat(2001))[1]).to.equal(`${'m'.repeat(1985)}... [truncated]`);
   });
 
   it('includes the message and the stack trace of each cause', () => {
