@@ -113,6 +113,14 @@ describe('HTTP gateway', function () {
         });
     });
 
+    it('refuses a release with a reason, and marks a reason that it truncates', async () => {
+      const { id } = await http.json('POST /queues/long/jobs', { body: 1 });
+      const fields = { receipt: (await take('long')).receipt, reason: 'x'.repeat(300) };
+      expect(await http.json('POST /queues/long/nack', { ...fields, release: true })).to.include({ status: 400 });
+      await http.json('POST /queues/long/reject', fields);
+      expect(await http.json(`GET /queues/long/jobs/${id}`)).to.include({ error: `${'x'.repeat(240)}... [truncated]` });
+    });
+
     it('counts a nack but not a release as a failure, and reports a rejection to the producer', async () => {
       const { id } = await http.json('POST /queues/bad/jobs', { body: 1, keep_completed: 1 });
       await http.json('POST /queues/bad/nack', { receipt: (await take('bad')).receipt, release: true });
@@ -280,6 +288,7 @@ describe('HTTP gateway', function () {
 
   for (const [mistake, line, body, headers, status, detail] of [
     ['an integer that would be rounded', 'POST /queues/q/jobs', '{"body":[9007199254740993]}', {}, 400, 'rounded'],
+    ['a repeated field', 'POST /queues/q/jobs', '{"body":1,"delay_ms":9,"delay_ms":0}', {}, 400, 'appears twice'],
     ['deep nesting', 'PUT /keys/k', `${'['.repeat(50_000)}${']'.repeat(50_000)}`, {}, 400, 'nested'],
     ['the key __proto__', 'PUT /keys/k', '{"__proto__":1}', {}, 400, '__proto__'],
     ['malformed JSON', 'PUT /keys/k', '{a:1}', {}, 400, 'JSON'],

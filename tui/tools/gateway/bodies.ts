@@ -53,13 +53,13 @@ export class RequestBody {
     const bytes = await this.#read();
     if (bytes.length === 0) return {};
     if (!isJson(this.#contentType)) throw badRequest(`this route needs the header "Content-Type: ${JSON_TYPE}"`, 415);
-    return this.#parseJson(bytes, FIELDS_ITEMS_MAX);
+    return this.#parseJson(bytes, FIELDS_ITEMS_MAX, true);
   }
 
   /** Reads a body that is one value: JSON, a string or bytes. */
   async readValue(): Promise<unknown> {
     const bytes = await this.#read();
-    if (isJson(this.#contentType)) return fromJson(this.#parseJson(bytes, VALUE_ITEMS_MAX));
+    if (isJson(this.#contentType)) return fromJson(this.#parseJson(bytes, VALUE_ITEMS_MAX, false));
     const type = essenceOf(this.#contentType);
     if (type.startsWith('text/')) return decodeText(bytes, this.#contentType);
     if (type !== FORM_TYPE && !type.startsWith('multipart/')) return bytes;
@@ -103,10 +103,10 @@ export class RequestBody {
     });
   }
 
-  #parseJson(bytes: Buffer, items_max: number): unknown {
+  #parseJson(bytes: Buffer, items_max: number, hasFields: boolean): unknown {
     const text = decodeText(bytes, this.#contentType);
     try {
-      const error = this.#count(scanJson(text, items_max) * ITEM_BYTES);
+      const error = this.#count(scanJson(text, items_max, hasFields) * ITEM_BYTES);
       if (error) throw error;
       return JSON.parse(text);
     } catch (error) {

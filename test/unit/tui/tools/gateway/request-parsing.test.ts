@@ -32,6 +32,23 @@ describe("the gateway's scan of JSON", () => {
     });
   });
 
+  it('refuses a field that appears twice, however it is escaped', () => {
+    for (const text of [
+      '{"a":1,"body":{"b":[]},"a":2}',
+      '{"a":1,"\\u0061" :2}',
+      '{"jobs":[{"body":1},{"body":{},"a":1,"a":2}]}',
+      '{"jobs":[{"body":1,"headers":{"a":"1","a":"2"}}]}',
+    ])
+      expect(() => scanJson(text, 100, true), text).to.throw('the field "a" appears twice');
+  });
+
+  it('accepts equal keys in different objects and inside a value', () => {
+    const value = '[{"a":1,"a":{"b":1,"b":2}}]';
+    const fields = `{"a":"a","jobs":[{"a":1},{"a":1,"body":${value}}],"result":${value},"progress":${value}}`;
+    expect(() => scanJson(fields, 100, true)).to.not.throw();
+    expect(() => scanJson(value, 100)).to.not.throw();
+  });
+
   it('counts items outside strings, and stops at the limit', () => {
     expect(scanJson('{"a,[":[[1],{},"\\":"]}', 7)).to.equal(7);
     expect(() => scanJson('[[[[0]]]]', 4)).to.throw('more than 4 items');
