@@ -2,7 +2,7 @@
 import type { Readable } from 'node:stream';
 import { Client } from '../../protocol/client/cluster.js';
 import { gateDownloads } from '../../protocol/client/session/chunked/download-gate.js';
-import type { CallOptions, Cluster, Receipt, Trace, TraceReport } from '../../protocol/client/types.js';
+import type { CallOptions, Cluster, Message, Receipt, Trace, TraceReport } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { type Fence, formatFence } from '../../protocol/schema/fence.js';
 import type { SecretTemplate } from '../config/login.js';
@@ -40,6 +40,11 @@ export interface CommandContext {
   readonly onMeter?: (text: string) => void;
   /** Prints one line of a result that arrives over time. Resolves with false if the output is closed. */
   readonly printLine?: (text: string) => Promise<boolean>;
+  /**
+   * Takes over the messages that a command removes, to acknowledge them once its reply is written. If absent, the
+   * command removes its messages itself.
+   */
+  readonly deferAck?: (messages: readonly Message<unknown>[]) => void;
   /** Returns the Raft groups of a recorded cluster. Absent if the cluster is live. */
   readonly groups?: () => GroupDirectory;
   /** Returns the TUI's history as a recording file. Absent outside the TUI. */
@@ -237,6 +242,10 @@ export class CommandCall {
   /** Prints a line before the command ends. Undefined if the result must be one reply, as in the TUI or with `--json`. */
   get printLine(): CommandContext['printLine'] {
     return this.#command.flags.json === true ? undefined : this.#context.printLine;
+  }
+
+  get deferAck(): CommandContext['deferAck'] {
+    return this.#context.deferAck;
   }
 
   /** Standard output for raw bytes; null if only replies may be written to it. */

@@ -48,6 +48,11 @@ export class OutputWriter {
     return this.#failedWrite;
   }
 
+  /** Keeps the text of the failed write out of its report. */
+  discardFailedText(): void {
+    if (this.#failedWrite !== null) this.#failedWrite = { ...this.#failedWrite, text: '' };
+  }
+
   /** Sends later writes to `stream`. */
   redirect(stream: Writable): void {
     this.#stream = stream.on('error', (error) => this.#onError(error, ''));

@@ -122,11 +122,13 @@ export class FakeCluster implements Cluster {
       { settings: stub({ telemetry: undefined }), links: stub({ shards: this.groups.length - 1 }), watch() {} },
     );
     const consume = async (options: ConsumeOptions = {}) => {
-      const { n, wait_ms, visibility_ms } = options;
+      const { n, wait_ms, visibility_ms, signal } = options;
       const argument = [n, wait_ms, visibility_ms, false];
-      const receipt = await this.#respond({ name: 'queue.consume', argument, options: { queue } }, this.groupOf(queue));
+      const send = (name: 'queue.consume' | 'queue.ack', sent: unknown[]) =>
+        this.#respond({ name, argument: sent, options: { queue, ...(signal && { signal }) } }, this.groupOf(queue));
+      const receipt = await send('queue.consume', argument);
       options.onReceipt?.(receipt);
-      return (receipt.value as [number][]).map(([id]) => ({ id }));
+      return (receipt.value as [number][]).map(([id]) => ({ id, ack: () => send('queue.ack', [id]) }));
     };
     return Object.assign(new QueueService(connection).handleFor<Job, unknown>(queue), { consume });
   }

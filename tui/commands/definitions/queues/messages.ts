@@ -34,6 +34,7 @@ import type { ResultOf } from '../../../../protocol/schema/operations.js';
 import { type DeliveryReceipt, formatReceipt } from '../../../../protocol/schema/receipt.js';
 import type { AddressedJob } from '../../../../protocol/schema/services/queues/jobs.js';
 import { JOB_DELIVERY } from '../../../../protocol/schema/services/queues/queue-fields.js';
+import { QUEUE_LIMIT_DECLARATIONS } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { type CommandCall, type CommandOutcome, outcomeOf, runWithReceipt } from '../../../connection/command-call.js';
 import type { MessageArgument } from '../../../syntax/command-spec.js';
 import {
@@ -99,13 +100,16 @@ export async function receiveMessages(
     receipt = response;
   };
   // The client library requeues unacknowledged messages when the CLI exits.
-  const consume = (wait_ms: number) =>
-    cluster
-      .queue(queue)
-      .consume({ ...call.callOptions(call.node), n, wait_ms, visibility_ms: visibility, onError, onReceipt });
+  const consume = (wait_ms: number, visibility_ms = visibility) =>
+    cluster.queue(queue).consume({ ...call.callOptions(call.node), n, wait_ms, visibility_ms, onError, onReceipt });
   let messages: { readonly id: number; readonly body: unknown }[];
   if (mode === 'consume') messages = await consume(wait);
-  else {
+  else if (call.deferAck !== undefined) {
+    // A slow reader must not cause a redelivery. If this process dies, the end of its session requeues the messages.
+    const held = await consume(wait, QUEUE_LIMIT_DECLARATIONS.visibility_ms_max.value);
+    call.deferAck(held);
+    messages = held;
+  } else {
     const listOf = ({ value }: Receipt) => (mode === 'dequeue' && value ? [value] : (value ?? [])) as StoredMessage[];
     const options = { ...call.callOptions(call.node, wait), queue, onError };
     try {
@@ -130,7 +134,7 @@ export async function consumeMessages(queue: string, flags: ConsumeFlags, call: 
   if (flags['auto-ack'] && flags.visibility !== undefined)
     throw new ConcordError(
       'USAGE',
-      '--visibility cannot be combined with --auto-ack, which never redelivers a message',
+      '--visibility cannot be combined with --auto-ack, which acknowledges each message at once',
     );
   await warnOfBullMQ([queue], WORKER_ADVICE, call);
   const receiving = receiveMessages(queue, flags['auto-ack'] ? 'auto-ack' : 'consume', flags, call);
