@@ -19,17 +19,16 @@ const REGISTERED = Symbol.for('concord.bullmq.register');
 const LAUNCHER =
   /[\\/](node_modules[\\/](\.bin[\\/])?|bin[\\/]|releases[\\/])(p?np[mx]|yarn|corepack|cross-env|dotenvx?|nodemon|tsx|turbo|concurrently|vitest|ts-node(-\w+)?)([\\/]|(-[\d.]+)?(\.[cm]?js)?$)/;
 const PM2_LAUNCHER = /[\\/](\.?bin[\\/]pm2(-\w+)?|pm2[\\/]lib[\\/]Daemon\.js)$/;
-const LOAD_TIMEOUT_MS = 10_000;
-const BUNDLE_ADVICE =
-  "Mark bullmq as external in the bundler (Next.js: `serverExternalPackages: ['bullmq']`), or replace the preload " +
-  'with `setDefaultBackendFactory(createBullMQBackend({ nodes }))`.';
+const IN_CODE_ADVICE = 'replace the preload with `setDefaultBackendFactory(createBullMQBackend({ nodes }))`';
+const BUNDLE_ADVICE = `Mark bullmq as external in the bundler (Next.js: \`serverExternalPackages: ['bullmq']\`), or ${IN_CODE_ADVICE}.`;
 
+const BUN_PROBLEM = `has no effect on Bun, so queues would stay on Redis. Use Node.js, or ${IN_CODE_ADVICE}.`;
 const JEST_PROBLEM =
   'has no effect on tests in Jest if Node.js loads it, so their queues would stay on Redis. Instead of `--import`, ' +
   "`--require` or NODE_OPTIONS, set `setupFiles: ['concord-client/bullmq/register']` in Jest's configuration.";
 const VITEST_PROBLEM =
   "has no effect on tests in Vitest's pools vmThreads and vmForks, so their queues would stay on Redis. Use the " +
-  'pool forks or threads, or replace the preload with `setDefaultBackendFactory(createBullMQBackend({ nodes }))` in a setup file.';
+  `pool forks or threads, or ${IN_CODE_ADVICE} in a setup file.`;
 
 /** Jest, and Vitest's VM pools, run a setup file in a context that has its own `Function`, but shares core modules. */
 const isInTestContext = !(basename instanceof Function);
@@ -69,30 +68,8 @@ function parseTimeout(text: string): number {
   );
 }
 
-/** Warns synchronously, because `process.emitWarning()` prints nothing while the process exits. */
-function warn(text: string): void {
-  const warning = new Error(`Concord's preload ${text}`);
-  process.emit('warning', Object.assign(warning, { name: 'ConcordWarning', code: 'CONCORD_BULLMQ_PRELOAD' }));
-}
-
 function refuse(problem: string): never {
   return throwInvalid(`Concord's preload ${problem}`);
-}
-
-/** Warns after LOAD_TIMEOUT_MS or at exit. Returns a function that cancels the warning. */
-function scheduleNotFoundWarning(): () => void {
-  const timer = setTimeout(report, LOAD_TIMEOUT_MS).unref();
-  process.on('exit', report);
-  function cancel(): void {
-    clearTimeout(timer);
-    process.off('exit', report);
-  }
-  function report(): void {
-    cancel();
-    const program = process.argv[1] ?? 'this process';
-    warn(`has found no BullMQ in ${program} so far. In a bundle or on Bun, queues stay on Redis. ${BUNDLE_ADVICE}`);
-  }
-  return cancel;
 }
 
 function register(): void {
@@ -100,16 +77,15 @@ function register(): void {
   const location = import.meta.url ?? __filename;
   if (basename(location) !== 'bullmq-register.js')
     throwInvalid("Concord's BullMQ preload cannot be bundled: load it with `node --import` instead");
+  if (process.versions['bun'] !== undefined) refuse(BUN_PROBLEM);
   const isInVitest = process.env['VITEST'] !== undefined;
   const isInJestWorker = process.env['JEST_WORKER_ID'] !== undefined && process.send !== undefined;
   const isLauncher = [LAUNCHER, PM2_LAUNCHER].some((pattern) => pattern.test(process.argv[1] ?? ''));
   const isApplication = isMainThread && !isLauncher && !isInTestContext && !isInVitest;
   // A launcher can still set the address. A thread or a forked helper needs it only if it loads BullMQ.
   if (isApplication && process.send === undefined) readConnectOptions();
-  const cancelWarning = isApplication ? scheduleNotFoundWarning() : () => {};
   pinNodeOptions(location);
   const listener: CopyListener = {
-    onFound: cancelWarning,
     onBackendModule: (backends, errors) =>
       backends.setDefaultBackendFactory(createFactory(errors, readConnectOptions())),
     onWorkerModule: ({ Worker }) => linkWorkers(Worker),
@@ -117,8 +93,9 @@ function register(): void {
     onSandboxModule: ({ Child }) => preloadSandboxes(Child.prototype, location),
     onBundle: (file) =>
       refuse(`cannot reach the BullMQ bundled in ${file}, whose queues would stay on Redis. ${BUNDLE_ADVICE}`),
+    onUnreachedQueue: () =>
+      refuse(`cannot reach this copy of BullMQ, whose queues would stay on Redis. Is it bundled? ${BUNDLE_ADVICE}`),
     onJest() {
-      cancelWarning();
       if (!isInJestWorker) refuse(JEST_PROBLEM);
     },
   };

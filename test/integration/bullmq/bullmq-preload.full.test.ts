@@ -60,6 +60,24 @@ const FILES = {
     const worker = new Worker('variables', require.resolve('./variable.cjs'), options);
     worker.on('completed', (job, value) => worker.close().then(() => console.log(value)));`,
   'app/load.cjs': "require('bullmq');",
+  'app/open.mjs': `import { FlowProducer, Queue, QueueEvents, Worker } from 'bullmq';
+    const options = ${OPTIONS};
+    const open = {
+      Queue: () => new Queue('mail', options),
+      Worker: () => new Worker('mail', null, options),
+      QueueEvents: () => new QueueEvents('mail', options),
+      FlowProducer: () => new FlowProducer(options),
+    };
+    for (const name of process.argv.slice(2)) console.log(open[name]().getBackend().concordQueue !== undefined);
+    process.exit();`,
+  'app/lazy.mjs': "await import('./open.mjs');",
+  'app/first-import.mjs': `import '${PRELOAD}';
+    import '../bundles/open.mjs';`,
+  'app/emitter.cjs': `const { EventEmitter } = require('node:events');
+    class Store extends EventEmitter { waitUntilReady() {} getBackend() {} }
+    const store = new Store({ captureRejections: true });
+    store.on('error', console.log).on('save', () => Promise.reject('captured')).emit('save');`,
+  'bun.cjs': "process.versions.bun = '1.5.0';",
   'old/package.json': JSON.stringify({ name: 'bullmq', version: '5.80.0' }),
   'old/dist/cjs/classes/queue-base.js': '',
   'app/servers.cjs': `const { Queue } = require('bullmq');
@@ -180,10 +198,18 @@ describe('the BullMQ preload', function () {
     expect(failed).to.equal(true);
   });
 
-  it('warns if the application exits without loading BullMQ', async () => {
-    const { failed, stderr } = await run(['--import', PRELOAD, 'exit.cjs']);
-    expect(stderr).to.include('has found no BullMQ');
-    expect(failed).to.equal(false);
+  it('is silent if the application does not load BullMQ', async () => {
+    expect(await run(['--import', PRELOAD, 'exit.cjs'])).to.deep.equal(success(''));
+  });
+
+  it("leaves the application's own event emitters unchanged", async () => {
+    expect(await run(['--import', PRELOAD, 'app/emitter.cjs'])).to.deep.equal(success('captured\n'));
+  });
+
+  it('fails on Bun', async () => {
+    const { failed, stderr } = await run(['-r', './bun.cjs', '-r', PRELOAD, 'exit.cjs']);
+    expect(stderr).to.match(/ConcordError.*on Bun.*setDefaultBackendFactory/);
+    expect(failed).to.equal(true);
   });
 
   it("fails with the recipe if Jest's module loader bypasses it", async () => {
@@ -200,12 +226,13 @@ describe('the BullMQ preload', function () {
     expect(failed).to.equal(true);
   });
 
-  it("is silent in Vitest, its workers and pm2's daemon, but not in an application of pm2", async () => {
-    const start = (file: string, variables = {}) => run(['--import', PRELOAD, file], variables);
+  it("needs no address in Vitest, its workers and pm2's daemon, but does in an application of pm2", async () => {
+    const start = (file: string, variables = {}) =>
+      run(['--import', PRELOAD, file], { CONCORD_NODES: '', ...variables });
     expect(await start('node_modules/vitest/vitest.mjs')).to.deep.equal(success(''));
     expect(await start('exit.cjs', { VITEST: 'true' })).to.deep.equal(success(''));
     expect(await start('node_modules/pm2/lib/Daemon.js')).to.deep.equal(success(''));
-    expect((await start('node_modules/pm2/lib/ProcessContainerFork.js')).stderr).to.include('has found no BullMQ');
+    expect((await start('node_modules/pm2/lib/ProcessContainerFork.js')).stderr).to.include('set CONCORD_NODES');
   });
 
   it('refuses a bundle that contains BullMQ, even if another copy is loaded', async () => {
@@ -215,5 +242,43 @@ describe('the BullMQ preload', function () {
     const { failed, stderr } = await run(['-r', PRELOAD, '-r', './app/load.cjs', outfile]);
     expect(stderr).to.include(`bundled in ${outfile}, whose queues would stay on Redis`);
     expect(failed).to.equal(true);
+  });
+
+  describe('with an ES module bundle that contains BullMQ', () => {
+    const CLASSES = ['Queue', 'Worker', 'QueueEvents', 'FlowProducer'];
+
+    before(async () => {
+      const options = {
+        bundle: true,
+        minify: true,
+        platform: 'node',
+        format: 'esm',
+        outdir: join(directory, 'bundles'),
+        outExtension: { '.js': '.mjs' },
+        banner: { js: "import { createRequire } from 'node:module'; const require = createRequire(import.meta.url);" },
+      } as const;
+      await build({ ...options, entryPoints: [join(directory, 'app/open.mjs')] });
+      await build({ ...options, entryPoints: [join(directory, 'app/lazy.mjs')], splitting: true });
+    });
+
+    async function expectRefusal(args: string[]): Promise<void> {
+      const { failed, stdout, stderr } = await run(args);
+      expect(stderr).to.match(/ConcordError.*would stay on Redis.*mark bullmq as external/i);
+      expect({ failed, stdout }).to.deep.equal({ failed: true, stdout: '' });
+    }
+
+    for (const name of CLASSES)
+      it(`refuses a ${name}, even if another copy is loaded`, () =>
+        expectRefusal(['-r', PRELOAD, '-r', './app/load.cjs', 'bundles/open.mjs', name]));
+
+    it('refuses a queue in a chunk that is imported dynamically', () =>
+      expectRefusal(['--import', PRELOAD, 'bundles/lazy.mjs', 'Queue']));
+
+    it("refuses a queue if the preload is the application's first import", () =>
+      expectRefusal(['app/first-import.mjs', 'Queue']));
+
+    it('opens all four classes of the same program without the bundle', async () => {
+      expect(await run(['--import', PRELOAD, 'app/open.mjs', ...CLASSES])).to.deep.equal(success('true\n'.repeat(4)));
+    });
   });
 });

@@ -5,10 +5,9 @@ import { dirname, join } from 'node:path';
 import type * as BullMQ from 'bullmq';
 import { throwInvalid } from '../../key-space.js';
 import type { Sandbox } from './inheritance.js';
+import { markReached, watchUnreachedQueues } from './unreached-queues.js';
 
 export interface CopyListener {
-  /** Called for any part of BullMQ, including a bundle and the main module of a sandbox. */
-  onFound(): void;
   onBackendModule(
     backends: Pick<typeof BullMQ, 'setDefaultBackendFactory'>,
     errors: Pick<typeof BullMQ, 'ConnectionClosedError' | 'UnrecoverableError'>,
@@ -18,6 +17,8 @@ export interface CopyListener {
   onSandboxModule(exports: { Child: { prototype: Sandbox } }): void;
   /** Called for a CommonJS file that contains its own BullMQ. */
   onBundle(file: string): void;
+  /** Called in the constructor of a queue, worker, listener or flow of any other copy, before it has a backend. */
+  onUnreachedQueue(): void;
   /** Called for Jest's module loader, which bypasses that of Node.js. */
   onJest(): void;
 }
@@ -29,7 +30,7 @@ interface CompilingModule extends Module {
 
 /** The directory can have any name, because of package aliases. */
 const WATCHED_FILE =
-  /^(.*)[\\/]dist[\\/](?:cjs|esm)[\\/](?:classes|utils)[\\/](create-backend|queue-base|queue-events|worker|child|child-processor)\.js$/;
+  /^(.*)[\\/]dist[\\/](?:cjs|esm)[\\/](?:classes|utils)[\\/](create-backend|queue-base|flow-producer|queue-events|worker|child|child-processor)\.js$/;
 const JEST_LOADER = /[\\/]jest-runtime[\\/]build[\\/]index\.js$/;
 /** An error message of `QueueBase`, which survives minification. The pattern does not match its own source. */
 const BUNDLED_QUEUE = /Queue name must be\sprovided/;
@@ -39,15 +40,13 @@ export function watchCopies(listener: CopyListener): void {
   const prototype = Module.prototype as CompilingModule;
   const compile = prototype._compile;
   prototype._compile = function (source, file, ...rest) {
-    if (BUNDLED_QUEUE.test(source) && !WATCHED_FILE.test(file) && /bullmq/i.test(source)) {
-      listener.onFound();
-      listener.onBundle(file);
-    }
+    if (BUNDLED_QUEUE.test(source) && !WATCHED_FILE.test(file) && /bullmq/i.test(source)) listener.onBundle(file);
     if (JEST_LOADER.test(file)) listener.onJest();
     const result = compile.call(this, source, file, ...rest);
     inspectModule(this, file, listener);
     return result;
   };
+  watchUnreachedQueues(listener.onUnreachedQueue);
   for (const [file, cached] of Object.entries(createRequire(process.execPath).cache))
     if (cached?.loaded) inspectModule(cached, file, listener);
 }
@@ -58,6 +57,8 @@ export function loadCopy(location: string, listener: CopyListener): void {
   const load = typeof require === 'function' ? require : createRequire(location);
   const library = load('bullmq');
   checkVersion(load('bullmq/package.json').version, dirname(load.resolve('bullmq/package.json')));
+  markReached(library.QueueBase);
+  markReached(library.FlowProducer);
   listener.onBackendModule(library, library);
   listener.onWorkerModule(library);
   listener.onEventsModule(library);
@@ -70,9 +71,10 @@ function inspectModule(loaded: Module, file: string, listener: CopyListener): vo
   const manifest = join(directory, 'package.json');
   const { name, version } = JSON.parse(existsSync(manifest) ? readFileSync(manifest, 'utf8') : '{}');
   if (name !== 'bullmq') return;
-  listener.onFound();
   checkVersion(version, directory);
   if (part === 'create-backend') listener.onBackendModule(loaded.exports, loaded.require('../classes/errors'));
+  if (part === 'queue-base') markReached(loaded.exports.QueueBase);
+  if (part === 'flow-producer') markReached(loaded.exports.FlowProducer);
   if (part === 'worker') listener.onWorkerModule(loaded.exports);
   if (part === 'queue-events') listener.onEventsModule(loaded.exports);
   if (part === 'child') listener.onSandboxModule(loaded.exports);
