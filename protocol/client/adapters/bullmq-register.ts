@@ -94,7 +94,9 @@ function register(): void {
     onBundle: (file) =>
       refuse(`cannot reach the BullMQ bundled in ${file}, whose queues would stay on Redis. ${BUNDLE_ADVICE}`),
     onUnreachedQueue: () =>
-      refuse(`cannot reach this copy of BullMQ, whose queues would stay on Redis. Is it bundled? ${BUNDLE_ADVICE}`),
+      refuse(
+        `cannot reach a BullMQ from a bundle or a custom loader, whose queues would stay on Redis. ${BUNDLE_ADVICE}`,
+      ),
     onJest() {
       if (!isInJestWorker) refuse(JEST_PROBLEM);
     },
