@@ -10,6 +10,7 @@ import type { BullMQSettlement, SettlementFields } from '../../../schema/service
 import { REFUSALS } from '../../../schema/services/queues/bullmq.js';
 import { type BullMQState, workerIdOf } from '../../../schema/services/queues/bullmq-format.js';
 import { JOB_DELIVERY } from '../../../schema/services/queues/queue-fields.js';
+import { QUEUE_LIMIT_DECLARATIONS } from '../../../schema/services/queues/queue-model.js';
 import type { Client } from '../../cluster.js';
 import { RENEWAL_POLICY, type WaitListeners } from '../../session/calls/call.js';
 import { rereadIfGone } from '../../session/chunked/downloads.js';
@@ -35,7 +36,7 @@ type Properties = { name?: string; key?: string; state?: Buffer | null; failed_c
 
 /** With this token, BullMQ settles a job without proving that it holds the lock. */
 const ANY_TOKEN = '0';
-const VISIBILITY_MS_MAX = 12 * 3_600_000;
+const VISIBILITY_MS_MAX = QUEUE_LIMIT_DECLARATIONS.visibility_ms_max.value;
 const VALUE_BYTES_MAX = 65_536;
 /** Three bytes per character keep a text within one saved value. */
 const TEXT_LENGTH_MAX = 20_000;

@@ -52,6 +52,12 @@ describe('a BullMQ worker whose client closes', () => {
     return await cluster.result(queue.getJobState(jobId));
   }
 
+  it('renews a lock that is longer than one extension before that extension ends', async () => {
+    const HOUR_MS = 3_600_000;
+    await startJob({ lockDuration: 48 * HOUR_MS });
+    expect(worker.opts.lockRenewTime).to.equal(6 * HOUR_MS);
+  });
+
   for (const outcome of ['resolve', 'reject'] as const)
     it(`keeps the job of a running processor until its promise ${outcome}s`, async () => {
       await startJob();
