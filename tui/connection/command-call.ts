@@ -2,7 +2,7 @@
 import type { Readable } from 'node:stream';
 import { Client } from '../../protocol/client/cluster.js';
 import { gateDownloads } from '../../protocol/client/session/chunked/download-gate.js';
-import type { CallOptions, Cluster, Message, Receipt, Trace, TraceReport } from '../../protocol/client/types.js';
+import type { CallOptions, Cluster, Receipt, Trace, TraceReport } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { type Fence, formatFence } from '../../protocol/schema/fence.js';
 import type { SecretTemplate } from '../config/login.js';
@@ -40,11 +40,8 @@ export interface CommandContext {
   readonly onMeter?: (text: string) => void;
   /** Prints one line of a result that arrives over time. Resolves with false if the output is closed. */
   readonly printLine?: (text: string) => Promise<boolean>;
-  /**
-   * Takes over the messages that a command removes, to acknowledge them once its reply is written. If absent, the
-   * command removes its messages itself.
-   */
-  readonly deferAck?: (messages: readonly Message<unknown>[]) => void;
+  /** Receives a function that adds the messages that a command has removed to their queue again. */
+  readonly onRemoved?: (restore: () => Promise<unknown>) => void;
   /** Returns the Raft groups of a recorded cluster. Absent if the cluster is live. */
   readonly groups?: () => GroupDirectory;
   /** Returns the TUI's history as a recording file. Absent outside the TUI. */
@@ -244,8 +241,8 @@ export class CommandCall {
     return this.#command.flags.json === true ? undefined : this.#context.printLine;
   }
 
-  get deferAck(): CommandContext['deferAck'] {
-    return this.#context.deferAck;
+  get onRemoved(): CommandContext['onRemoved'] {
+    return this.#context.onRemoved;
   }
 
   /** Standard output for raw bytes; null if only replies may be written to it. */

@@ -1,5 +1,4 @@
 /** The line mode loop: runs commands in sequence, prints each reply, and computes one exit code. */
-import type { Message } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { TextDecodingError } from '../../protocol/util/text-decoding.js';
 import { getCommandDefinition, type ParsedCommand } from '../commands/parser/command-lookup.js';
@@ -18,7 +17,6 @@ import { isBlankLine } from '../syntax/lexer.js';
 import { LONG_LINE_ADVICE } from '../syntax/limits.js';
 import { EXIT, exitCodeOf } from './exit-code.js';
 import type { OutputWriter } from './output-writer.js';
-import { settleMessages } from './settle-messages.js';
 
 export interface LineModeOptions {
   /** A list of commands, or a stream of lines, in which a command continues while its brackets are open. */
@@ -66,10 +64,12 @@ export async function runLines(options: LineModeOptions): Promise<number> {
     await replyOutput.writeLine(escapeHidden(text));
     return !replyOutput.closed;
   };
-  const unacknowledged: Message<unknown>[] = [];
+  let restoreMessages = (): Promise<unknown> => Promise.resolve();
   const context: CommandContext = {
     ...options.context,
-    deferAck: (messages) => unacknowledged.push(...messages),
+    onRemoved: (restore) => {
+      restoreMessages = restore;
+    },
     onProgress: (text) => void options.messageWriter.writeLine(escapeHidden(text)),
     ...(options.json ? {} : { printLine }),
     ...(options.showsMetadata ? { onMeter: createProgressLine(options.messageWriter) } : {}),
@@ -96,15 +96,15 @@ export async function runLines(options: LineModeOptions): Promise<number> {
       const reply = 'word' in toRun ? await executeCommand(toRun, runContext, running.signal) : toRun;
       running = null;
       code = Math.max(code, exitCodeOf(reply));
-      const parsed = 'word' in command ? command : null;
-      const printOptions = { ...options, out: replyOutput };
-      await printReply(reply, parsed, printOptions);
-      const settleCode = await settleMessages(unacknowledged.splice(0), reply, printOptions);
-      code = Math.max(code, settleCode);
-      await printRemarks(reply, parsed, printOptions);
-      if (parsed?.word === 'exit') break;
-      const hasFailed = exitCodeOf(reply) !== EXIT.ok || settleCode !== EXIT.ok;
-      if (options.out.closed || code === EXIT.interrupted || (options.stopOnError && hasFailed)) break;
+      await printReply(reply, 'word' in command ? command : null, { ...options, out: replyOutput });
+      if (
+        'word' in command &&
+        (await rescueMessages(reply, command, restoreMessages, { ...options, out: replyOutput }))
+      )
+        code = Math.max(code, EXIT.failed);
+      if ('word' in command && command.word === 'exit') break;
+      if (options.out.closed || code === EXIT.interrupted || (options.stopOnError && exitCodeOf(reply) !== EXIT.ok))
+        break;
     }
   } catch (error) {
     await options.messageWriter.writeLine(`cannot read the input: ${(error as Error).message}`);
@@ -184,16 +184,12 @@ function parseLine(line: string | ConcordError, options: LineModeOptions): Parse
   }
 }
 
-/** Prints the result to standard output. Errors go to standard error, except with `--json`. */
+/** Prints the result to standard output. Notes, and errors except with `--json`, go to standard error. */
 async function printReply(reply: Reply, command: ParsedCommand | null, options: LineModeOptions): Promise<void> {
-  if (options.json || command?.flags.json === true) await options.out.writeLine(renderJson(reply));
+  const isJson = options.json || command?.flags.json === true;
+  if (isJson) await options.out.writeLine(renderJson(reply));
   else if (reply.error !== null) await options.messageWriter.writeLine(renderText(reply, null));
   else if (command !== null) await printResult(reply, command, options);
-}
-
-/** Prints the trace, notes and metadata that follow a reply. */
-async function printRemarks(reply: Reply, command: ParsedCommand | null, options: LineModeOptions): Promise<void> {
-  const isJson = options.json || command?.flags.json === true;
   if (reply.trace !== undefined && !isJson) {
     // With `--raw`, keep the trace off standard output, so that a script gets only the value.
     const traceOutput = command?.flags.raw === true ? options.messageWriter : options.out;
@@ -201,6 +197,28 @@ async function printRemarks(reply: Reply, command: ParsedCommand | null, options
   }
   for (const note of reply.notes ?? []) await options.messageWriter.writeLine(escapeHidden(note));
   if (options.showsMetadata && !isJson) await options.messageWriter.writeLine(renderMetadata(reply));
+}
+
+/**
+ * If a reply with messages that have left their queue was not written, repeats them on standard error. If that fails
+ * too, calls `restore`. Returns true if there were such messages.
+ */
+async function rescueMessages(
+  reply: Reply,
+  command: ParsedCommand,
+  restore: () => Promise<unknown>,
+  options: LineModeOptions,
+): Promise<boolean> {
+  const { out, messageWriter, json } = options;
+  if (!out.isLastWriteLost || !reply.ok || !isReplyOnlyCopy(command)) return false;
+  const bodies = rawValuesOf({ ...command, flags: { ...command.flags, raw: true } } as ParsedCommand, reply) ?? [];
+  if (bodies.length === 0) return false;
+  const problem = 'standard output cannot be written, and these messages have already left their queue';
+  const text = json || command.flags.json ? renderJson(reply) : renderRawText(bodies);
+  out.discardFailedText();
+  await messageWriter.write(`error: ${problem}:\n${text}\n`);
+  if (messageWriter.isLastWriteLost) await restore();
+  return true;
 }
 
 function printResult(reply: Reply, command: ParsedCommand, { out, isTty }: LineModeOptions): Promise<void> {

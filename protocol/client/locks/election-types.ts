@@ -16,8 +16,7 @@ export interface Election<Value = unknown> {
    * Campaigns, and calls `lead` each time that this candidate becomes the leader. `lead` must return once the signal
    * of its leadership is aborted. After a loss, or if `lead` throws, the candidate campaigns again. Resolves after
    * resigning if `lead` returns while it leads, if `signal` is aborted, or if the client closes. A closed client keeps
-   * the leadership until `lead` returns. A client never runs two `lead` functions of one election
-   * at the same time.
+   * the leadership until `lead` returns. A client never runs two `lead` functions of one election at the same time.
    * @throws ConcordError an error that a retry cannot fix, such as FORBIDDEN, WRONG_CLUSTER or TOO_BIG
    */
   run(value: Value, lead: (leadership: Leadership<Value>) => unknown, options?: ElectionRunOptions): Promise<void>;

@@ -72,7 +72,7 @@ describe('a slow backup', function () {
           refusal = error;
         });
     expect(refusal).to.include({ code: 'NO_SPACE' });
-    const line = `${concord} backup - | (head -c 200000; ${concord} dequeue jobs > /dev/null; sleep 2; cat) > full`;
+    const line = `${concord} backup - | (head -c 200000; ${concord} consume jobs --auto-ack > /dev/null; sleep 2; cat) > full`;
     const { code, err } = await runBash(cluster.directory, `${line} && concord backup --verify full`);
     expect(code, err).to.equal(0);
   });

@@ -1,9 +1,8 @@
-/** Tests that `dequeue` and `consume --auto-ack` remove a message only if they could write it. */
+/** Tests that `dequeue` and `consume --auto-ack` lose no message that they cannot write. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { text } from 'node:stream/consumers';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
 import type { Queue } from '../../../protocol/client/types.js';
 import { startTestCluster, type TestCluster } from '../../../tui/testing.js';
@@ -38,44 +37,31 @@ describe('removing messages with the CLI', () => {
   for (const script of [
     'concord dequeue 2>&1',
     'concord consume default --auto-ack --raw 2>&1',
-    'concord consume default --auto-ack --n 2 --json 2>&-',
+    'concord consume default --auto-ack --n 2 --json 2>&1',
     "printf 'dequeue\\ndequeue\\n' | concord 2>&1",
   ])
-    it(`keeps the messages in order, without a failure, if no stream is open: ${script}`, async () => {
-      await queue.produceMany(['first', 'second'], { max_deliver: 1 });
-      const before = (await queue.peek()).map(({ id, body }) => [id, body, 'ready', 0]);
+    it(`adds the messages to their queue again if no stream is open: ${script}`, async () => {
+      await queue.produceMany(['first', 'second']);
       expect((await runWithClosedOutput(script)).code).to.equal(1);
-      const after = (await queue.peek()).map(({ id, body, state, failures }) => [id, body, state, failures]);
-      expect(after).to.have.length(2).and.to.deep.equal(before);
+      expect((await queue.peek()).map(({ body }) => body)).to.have.members(['first', 'second']);
     });
 
   it('exits without an error if the pipe is closed and the queue is empty', async () => {
     expect(await runWithClosedOutput('concord dequeue')).to.deep.equal({ stderr: '', code: 0 });
   });
 
-  it('keeps the expiry of a message that it could not print', async () => {
-    await queue.produce('stale', { expire_ms: 3000 });
-    await runWithClosedOutput('concord dequeue');
-    while ((await queue.peek()).length > 0) await sleep(100);
-  });
+  const needs = { '/dev/full': existsSync('/dev/full') };
 
-  itIf({ '/dev/full': existsSync('/dev/full') }, 'keeps the message, and prints no copy, on a full disk', async () => {
+  itIf(needs, 'prints one copy on standard error if the disk is full', async () => {
     await queue.produce('only copy');
     const { stderr, code } = await runWithClosedOutput('concord dequeue >/dev/full');
-    expect(stderr).to.contain('stay in their queue').and.to.contain('ENOSPC').and.not.to.contain('only copy');
-    expect([code, await queue.size()]).to.deep.equal([1, 1]);
+    expect(stderr).to.contain('ENOSPC');
+    expect([code, stderr.match(/only copy/g)?.length, await queue.size()]).to.deep.equal([1, 1, 0]);
   });
 
-  it("removes a message once, even if its reader takes longer than the queue's visibility timeout", async () => {
-    const body = 'x'.repeat(900_000);
-    await queue.settings({ visibility_ms: 100 });
-    await queue.produce(body);
-    const { child, exitCode } = startScript('concord dequeue --raw');
-    child.stdin.end('\n');
-    await once(child.stdout, 'readable');
-    await sleep(1000);
-    expect((await queue.peek()).map(({ state }) => state)).to.deep.equal(['taken']);
-    expect((await text(child.stdout)).trimEnd()).to.have.length(body.length);
-    expect([await exitCode, await queue.peek()]).to.deep.equal([0, []]);
+  itIf(needs, 'adds the message to its queue again if both streams go to a full disk', async () => {
+    await queue.produce('only copy');
+    const { code } = await runWithClosedOutput('concord dequeue >/dev/full 2>&1');
+    expect([code, (await queue.dequeue())?.body]).to.deep.equal([1, 'only copy']);
   });
 });

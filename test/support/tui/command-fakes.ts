@@ -122,13 +122,11 @@ export class FakeCluster implements Cluster {
       { settings: stub({ telemetry: undefined }), links: stub({ shards: this.groups.length - 1 }), watch() {} },
     );
     const consume = async (options: ConsumeOptions = {}) => {
-      const { n, wait_ms, visibility_ms, signal } = options;
+      const { n, wait_ms, visibility_ms } = options;
       const argument = [n, wait_ms, visibility_ms, false];
-      const send = (name: 'queue.consume' | 'queue.ack', sent: unknown[]) =>
-        this.#respond({ name, argument: sent, options: { queue, ...(signal && { signal }) } }, this.groupOf(queue));
-      const receipt = await send('queue.consume', argument);
+      const receipt = await this.#respond({ name: 'queue.consume', argument, options: { queue } }, this.groupOf(queue));
       options.onReceipt?.(receipt);
-      return (receipt.value as [number][]).map(([id]) => ({ id, ack: () => send('queue.ack', [id]) }));
+      return (receipt.value as [number][]).map(([id]) => ({ id }));
     };
     return Object.assign(new QueueService(connection).handleFor<Job, unknown>(queue), { consume });
   }

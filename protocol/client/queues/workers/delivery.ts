@@ -324,12 +324,6 @@ export class Delivery<Job> implements Message<Job> {
     }
   }
 
-  /** Calls `returnUnstarted` for the messages of one `consume()`. */
-  static async returnConsumed(messages: readonly Message<unknown>[]): Promise<void> {
-    const jobs = messages as readonly Delivery<unknown>[];
-    if (jobs[0] !== undefined) await Delivery.returnUnstarted(jobs[0].#context, jobs);
-  }
-
   children<Result>(options?: CallOptions, ...surplus: unknown[]): Promise<ChildJob<Result>[]> {
     return listChildren(this.#context.connection, this.target, this.id, withSurplus(options, surplus));
   }

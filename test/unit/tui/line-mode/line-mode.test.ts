@@ -70,8 +70,7 @@ function createQueueCluster(): FakeCluster {
   const bodies: unknown[] = [];
   return new FakeCluster({
     'queue.enqueue': (request: RecordedRequest) => bodies.push(bodyOf(request)),
-    'queue.consume': () => (bodies.length === 0 ? [] : [[1, encode(bodies[0]), 1, 0]]),
-    'queue.ack': () => bodies.shift(),
+    'queue.dequeue': () => (bodies.length === 0 ? null : [1, encode(bodies.shift())]),
     'queue.size': () => bodies.length,
     status: statusWithNodesDown(),
   });
@@ -313,6 +312,21 @@ describe('line mode', () => {
     expect([code, stdout]).to.deep.equal([EXIT.usage, '0\n']);
   });
 
+  for (const flags of ['', '--raw', '--json'])
+    it(`prints the message of \`dequeue ${flags}\` to standard error if the pipe is closed`, async () => {
+      const cluster = createQueueCluster();
+      const runIntoClosedPipe = () => {
+        const write = (_chunk: Buffer, _encoding: string, done: (error: Error) => void) =>
+          done(Object.assign(new Error('broken pipe'), { code: 'EPIPE' }));
+        return runLineMode(cluster, [`dequeue ${flags}`], { out: new OutputWriter(new Writable({ write })) });
+      };
+      await runLineMode(cluster, ['enqueue precious']);
+      const { code, stderr } = await runIntoClosedPipe();
+      expect(code).to.equal(EXIT.failed);
+      expect(stderr).to.contain('precious');
+      expect((await runIntoClosedPipe()).stderr, 'the queue is empty').to.equal('');
+    });
+
   for (const [line, message] of [
     ['#write k v', '# starts a comment'],
     ['release a', '`revoke a`'],
@@ -418,7 +432,7 @@ describe('line mode', () => {
     let interrupt = () => {};
     const cluster = new FakeCluster({
       'queue.size': 0,
-      'queue.consume': (request: RecordedRequest) => {
+      'queue.dequeue': (request: RecordedRequest) => {
         setImmediate(() => interrupt());
         return untilCancelled(request);
       },
@@ -451,7 +465,7 @@ describe('line mode', () => {
     let interrupt = () => {};
     const cluster = new FakeCluster({
       'queue.size': 0,
-      'queue.consume': (request: RecordedRequest) => {
+      'queue.dequeue': (request: RecordedRequest) => {
         setImmediate(() => interrupt());
         return untilCancelled(request);
       },
@@ -479,16 +493,6 @@ describe('line mode', () => {
     const { out, cluster } = await runWithFailingOutput('ENOSPC');
     expect(out.failedWrite).to.deep.include({ text: '0\n' });
     expect(cluster.requests).to.have.length(1);
-  });
-
-  it('exits with code 4, and stops on that error, if a printed message cannot be acknowledged', async () => {
-    const cluster = new FakeCluster({
-      'queue.consume': [[1, encode(5), 1, 0]],
-      'queue.ack': () => Promise.reject(new ConcordError('TIMEOUT')),
-    });
-    const { stdout, stderr, code } = await runLineMode(cluster, ['dequeue', 'dequeue'], { stopOnError: true });
-    expect({ stdout, code }).to.deep.equal({ stdout: '5\n', code: EXIT.unknown });
-    expect(stderr).to.contain('may be delivered again');
   });
 
   /** Runs three commands with an output stream whose writes fail with the error `code`. */

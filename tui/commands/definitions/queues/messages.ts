@@ -34,7 +34,6 @@ import type { ResultOf } from '../../../../protocol/schema/operations.js';
 import { type DeliveryReceipt, formatReceipt } from '../../../../protocol/schema/receipt.js';
 import type { AddressedJob } from '../../../../protocol/schema/services/queues/jobs.js';
 import { JOB_DELIVERY } from '../../../../protocol/schema/services/queues/queue-fields.js';
-import { QUEUE_LIMIT_DECLARATIONS } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { type CommandCall, type CommandOutcome, outcomeOf, runWithReceipt } from '../../../connection/command-call.js';
 import type { MessageArgument } from '../../../syntax/command-spec.js';
 import {
@@ -100,23 +99,24 @@ export async function receiveMessages(
     receipt = response;
   };
   // The client library requeues unacknowledged messages when the CLI exits.
-  const consume = (wait_ms: number, visibility_ms = visibility) =>
-    cluster.queue(queue).consume({ ...call.callOptions(call.node), n, wait_ms, visibility_ms, onError, onReceipt });
+  const consume = (wait_ms: number) =>
+    cluster
+      .queue(queue)
+      .consume({ ...call.callOptions(call.node), n, wait_ms, visibility_ms: visibility, onError, onReceipt });
+  const toResult = (response: Receipt, bodyById: ReadonlyMap<number, unknown>) => {
+    if (mode !== 'consume') call.onRemoved?.(() => cluster.queue(queue).produceMany([...bodyById.values()]));
+    return { receipt: response, bodyById };
+  };
   let messages: { readonly id: number; readonly body: unknown }[];
   if (mode === 'consume') messages = await consume(wait);
-  else if (call.deferAck !== undefined) {
-    // A slow reader must not cause a redelivery. If this process dies, the end of its session requeues the messages.
-    const held = await consume(wait, QUEUE_LIMIT_DECLARATIONS.visibility_ms_max.value);
-    call.deferAck(held);
-    messages = held;
-  } else {
+  else {
     const listOf = ({ value }: Receipt) => (mode === 'dequeue' && value ? [value] : (value ?? [])) as StoredMessage[];
     const options = { ...call.callOptions(call.node, wait), queue, onError };
     try {
       receipt = await (mode === 'dequeue'
         ? cluster.command('queue.dequeue', [wait], options)
         : cluster.command('queue.consume', [n, wait, visibility, true], options));
-      return { receipt, bodyById: new Map(listOf(receipt).map(([id, body]) => [id, decodePlainBody(body)])) };
+      return toResult(receipt, new Map(listOf(receipt).map(([id, body]) => [id, decodePlainBody(body)])));
     } catch (error) {
       messages = await consumeRefused(error, () =>
         consume(Math.max(0, Math.floor(start_ms + wait - performance.now()))),
@@ -127,14 +127,14 @@ export async function receiveMessages(
   const bodyById = new Map(messages.map(({ id, body }) => [id, body]));
   for (const [id, body] of receipt.value as StoredMessage[])
     if (bodyById.has(id) && !parseReference(body)) bodyById.set(id, decodePlainBody(body));
-  return { receipt, bodyById };
+  return toResult(receipt, bodyById);
 }
 
 export async function consumeMessages(queue: string, flags: ConsumeFlags, call: CommandCall) {
   if (flags['auto-ack'] && flags.visibility !== undefined)
     throw new ConcordError(
       'USAGE',
-      '--visibility cannot be combined with --auto-ack, which acknowledges each message at once',
+      '--visibility cannot be combined with --auto-ack, which never redelivers a message',
     );
   await warnOfBullMQ([queue], WORKER_ADVICE, call);
   const receiving = receiveMessages(queue, flags['auto-ack'] ? 'auto-ack' : 'consume', flags, call);

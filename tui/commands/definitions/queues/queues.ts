@@ -185,7 +185,7 @@ export const QUEUE_COMMANDS = {
       {
         name: 'auto-ack',
         kind: 'switch',
-        help: 'acknowledge each message automatically, so that it needs no `ack`',
+        help: 'acknowledge each message on delivery, so that it is never redelivered',
       },
     ],
     supportsFence: true,
