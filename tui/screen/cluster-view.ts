@@ -12,6 +12,7 @@ import { systemClock } from '../terminal/environment.js';
 import { BrowserLoader } from './browser-loader.js';
 import { CommandRunner, type RunnerTask, type ScreenStore } from './command-runner.js';
 import { InputHandler } from './input-handler.js';
+import { pollQueues } from './queue-poller.js';
 import { pollRaftLog } from './raft-log-poller.js';
 import type { Recording } from './recording/recording.js';
 import { readRecording } from './recording/recording-file.js';
@@ -106,6 +107,7 @@ export class ClusterView {
       this.#cleanups.push(startTicker(store, context), pollRaftLog(context, store, systemClock, this.getDisplayed));
     const browserLoader = context.cluster && new BrowserLoader(context.cluster, store, systemClock);
     this.#cleanups.push(() => browserLoader?.close());
+    if (context.cluster) this.#cleanups.push(pollQueues(context.cluster, store, systemClock));
   }
 
   /** Runs `job` under the title `line`, while the prompt accepts other commands. */

@@ -28,7 +28,8 @@ interface NodeListener {
 
 interface ObservedNode {
   address: string;
-  downReason: string;
+  /** The last `down` event, or undefined if the node reports its status. */
+  down: (NodeEvent & { kind: 'down' }) | undefined;
   state: NodeStateDelta | undefined;
 }
 
@@ -59,7 +60,7 @@ export class NodeObservers implements ClientService {
 
   onLinkUp(link: Link): void {
     const observed = this.#getOrAddNode(link);
-    observed.downReason = '';
+    observed.down = undefined;
     if (this.#updateInterval_ms > 0) this.#subscribe(link, this.#updateInterval_ms);
     this.#emit({ kind: 'up', node: link.node, address: link.address });
   }
@@ -68,9 +69,9 @@ export class NodeObservers implements ClientService {
   onLinkDown(link: Link, wasUp: boolean, reason: CloseReason): void {
     if (link.node === '' || !(wasUp || link.lastFailure !== undefined)) return;
     const observed = this.#getOrAddNode(link);
-    if (observed.downReason !== '') return;
-    observed.downReason = reason.message || 'closed';
-    this.#emit({ kind: 'down', node: link.node, address: link.address, reason: observed.downReason });
+    if (observed.down !== undefined && !observed.down.forbidden) return;
+    observed.down = { kind: 'down', node: link.node, address: link.address, reason: reason.message || 'closed' };
+    this.#emit(observed.down);
   }
 
   onMemberRemoved(node: string): void {
@@ -122,19 +123,16 @@ export class NodeObservers implements ClientService {
   /** Reports a node as down if it does not permit this user to read its status. */
   #onForbidden(link: Link, reason: string): void {
     const observed = this.#getOrAddNode(link);
-    if (observed.downReason !== '') return;
-    observed.downReason = reason;
-    this.#emit({ kind: 'down', node: link.node, address: link.address, reason });
+    if (observed.down !== undefined) return;
+    observed.down = { kind: 'down', node: link.node, address: link.address, reason, forbidden: true };
+    this.#emit(observed.down);
   }
 
   #replayCachedState(listener: NodeListener): void {
     listener.isStarted = true;
-    for (const [node, { address, downReason, state }] of this.#observedByNode) {
+    for (const [node, { address, down, state }] of this.#observedByNode) {
       if (!this.#listeners.has(listener)) return;
-      this.#emitTo(
-        listener,
-        downReason === '' ? { kind: 'up', node, address } : { kind: 'down', node, address, reason: downReason },
-      );
+      this.#emitTo(listener, down ?? { kind: 'up', node, address });
       if (state !== undefined) this.#emitTo(listener, { kind: 'status', node, whole: true, state });
     }
   }
@@ -157,7 +155,7 @@ export class NodeObservers implements ClientService {
   #getOrAddNode(link: Link): ObservedNode {
     let observed = this.#observedByNode.get(link.node);
     if (observed === undefined) {
-      observed = { address: link.address, downReason: '', state: undefined };
+      observed = { address: link.address, down: undefined, state: undefined };
       this.#observedByNode.set(link.node, observed);
     }
     observed.address = link.address;

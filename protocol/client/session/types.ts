@@ -177,6 +177,8 @@ export type NodeEvent =
       readonly address: string;
       /** Why the node is unavailable to this client. */
       readonly reason: string;
+      /** True if the node is connected and serves requests, but this user lacks the permission `read all`. */
+      readonly forbidden?: true;
     }
   | {
       /** The node is no longer a cluster member. */

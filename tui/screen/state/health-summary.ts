@@ -21,7 +21,7 @@ import {
 } from './cluster-safety.js';
 import { isNodePresent, isTransferringLeader, selectGroups, selectModel, unwritableNodes } from './group-summaries.js';
 import type { NodeView, ScreenState } from './screen-state.js';
-import { activeFaults, isLive, selectAvoidances, sortedNodes } from './selectors.js';
+import { activeFaults, isLive, isStatusForbidden, selectAvoidances, sortedNodes } from './selectors.js';
 
 export interface HealthSummary {
   readonly level: 'unknown' | 'good' | 'warn' | 'bad';
@@ -37,6 +37,7 @@ export function summarizeHealth(state: ScreenState): HealthSummary {
   const safety = selectSafety(state);
   const missing = nodes.filter((node) => !isNodePresent(state, node));
   if (nodes.length > 0 && nodes.every(({ link }) => link === 'down')) return noResponseSummary(state, nodes);
+  if (isStatusForbidden(state)) return forbiddenSummary(nodes);
   if (safety.level === 'unknown')
     return { ...CONNECTING_SUMMARY, label: nodes.some(isStarting) ? 'STARTING' : 'CONNECTING' };
   if (safety.level === 'lost') return noQuorumSummary(state, safety, missing);
@@ -79,6 +80,17 @@ function noResponseSummary(state: ScreenState, nodes: readonly NodeView[]): Heal
   const reason = nodes.find((node) => node.reason !== '')?.reason ?? '';
   const texts = [` from any node${reason === '' ? '' : `: ${reason}`}`, ' from any node', ''] as const;
   return { level: 'bad', label: 'NO RESPONSE', texts, remedyCommand: firstRemedy(state, nodes) };
+}
+
+function forbiddenSummary(nodes: readonly NodeView[]): HealthSummary {
+  const down = nodes.filter(({ link }) => link === 'down');
+  const except = down.length === 0 ? '' : `, but not to ${formatNodeIds(down)}`;
+  const texts = [
+    `${except}: health needs the permission \`read all\``,
+    `${except}: health needs \`read all\``,
+    except,
+  ] as const;
+  return { level: down.length === 0 ? 'unknown' : 'warn', label: 'CONNECTED', texts, remedyCommand: '' };
 }
 
 function noQuorumSummary(state: ScreenState, safety: ClusterSafety, missing: readonly NodeView[]): HealthSummary {

@@ -67,6 +67,15 @@ function updateNode(node: NodeView, observation: Observation, at: number): NodeV
     case 'up':
       return withLink(node, observation.address, 'up', '', at);
     case 'down':
+      // The permission can have been revoked, so the earlier reports are dropped.
+      if (observation.forbidden)
+        return {
+          ...emptyNodeView(node.id, at),
+          address: observation.address,
+          link: 'up',
+          isForbidden: true,
+          process: node.process,
+        };
       return node.link !== 'up' && isJustStarted(node, at)
         ? node
         : withLink(node, observation.address, 'down', observation.reason, at);
@@ -95,6 +104,7 @@ function applyStatus(node: NodeView, state: NodeStateDelta, isFullState: boolean
   }
   return {
     ...withLink(node, state.address ?? '', 'up', '', at),
+    isForbidden: false,
     heard: at,
     reportDue: null,
     ...(state.members && { disconnects: trackDisconnects(node.disconnects ?? [], state.members, at) }),

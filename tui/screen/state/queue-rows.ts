@@ -6,7 +6,7 @@ import { ownValue } from '../../../protocol/util/records.js';
 import { isCurrentSource, isHandingOver } from './group-summaries.js';
 import { SAMPLE_INTERVAL_MS } from './rate-samples.js';
 import { createEvent, type NewEvent, type QueueSample, type ScreenState } from './screen-state.js';
-import { isLive, shardCount, sortedNodes } from './selectors.js';
+import { isLive, isStatusForbidden, shardCount, sortedNodes } from './selectors.js';
 
 /** A queue that no node reports keeps its sample for this long, because its shard's new leader may soon report it. */
 const SAMPLE_RETENTION_MS = 10_000;
@@ -18,6 +18,8 @@ interface ReportedQueue {
 
 export interface QueuePanelRow extends QueueState {
   readonly isLastKnown: boolean;
+  /** False for a queue from a listing, which has no rates. */
+  readonly hasRates: boolean;
   readonly incomingPerSecond: number;
   readonly outgoingPerSecond: number;
 }
@@ -27,7 +29,13 @@ export function selectQueues(state: ScreenState): QueuePanelRow[] {
   return reportedQueues(state)
     .map(({ queue, isLastKnown }) => {
       const { in: inRate = 0, out: outgoingPerSecond = 0 } = ownValue(state.queues, queue.name) ?? {};
-      return { ...queue, isLastKnown, incomingPerSecond: inRate, outgoingPerSecond };
+      return {
+        ...queue,
+        isLastKnown,
+        hasRates: !isStatusForbidden(state),
+        incomingPerSecond: inRate,
+        outgoingPerSecond,
+      };
     })
     .sort(
       (a, b) =>
@@ -46,6 +54,7 @@ export function countQueues(state: ScreenState): number {
 
 /** Returns the queue states that shard leaders last reported. A leaderless shard keeps its last state. */
 function reportedQueues(state: ScreenState): ReportedQueue[] {
+  if (isStatusForbidden(state)) return state.listedQueues.map((queue) => ({ queue, isLastKnown: false }));
   const queues = new Map<string, ReportedQueue>();
   const shardOf = (name: string) => routeQueue(name, shardCount(state)).group;
   const live = sortedNodes(state).filter((node) => isLive(state, node));

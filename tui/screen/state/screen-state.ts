@@ -47,6 +47,8 @@ export interface NodeView {
   readonly link: 'unknown' | 'up' | 'down';
   readonly linkSince: number;
   readonly reason: string;
+  /** True if the node has refused to report its status to this user. */
+  readonly isForbidden?: boolean;
   /** When the node last reported its status; null if it never has. */
   readonly heard: number | null;
   /** When a leader's report proved that the node has changed since `heard`; otherwise null or absent. */
@@ -262,6 +264,8 @@ export interface ScreenState {
   /** The Raft group of the last data command; null before the first. */
   readonly followed: CommandGroup | null;
   readonly queues: Readonly<Record<string, QueueSample>>;
+  /** The queues that the user may read, if the nodes withhold their status. */
+  readonly listedQueues: readonly QueueState[];
   readonly feed: readonly LoggedEvent[];
   /** The lines of the node panes, oldest first. */
   readonly nodeLines: readonly NodeLine[];
@@ -336,6 +340,7 @@ export function initialScreenState(title: string, readonly: boolean, now: number
     leaders: {},
     followed: null,
     queues: {},
+    listedQueues: [],
     feed: [],
     nodeLines: [],
     output: [],
@@ -355,7 +360,7 @@ export function initialScreenState(title: string, readonly: boolean, now: number
 }
 
 /** The reason why a node's displayed state is not current. */
-export type NodeAbsence = 'down' | 'silent' | 'connecting' | Exclude<ProcessState, 'running'>;
+export type NodeAbsence = 'down' | 'silent' | 'connecting' | 'forbidden' | Exclude<ProcessState, 'running'>;
 
 export type OutageCause = NodeAbsence | 'cut-off';
 

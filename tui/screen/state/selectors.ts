@@ -35,6 +35,16 @@ export function clusterTitle({ nodes, title }: ScreenState): string {
   return Object.values(nodes).find(({ told }) => told.cluster)?.told.cluster ?? title;
 }
 
+/** True if the user lacks the permission to read the nodes' status. */
+export function isStatusForbidden({ nodes }: ScreenState): boolean {
+  return Object.values(nodes).some(({ isForbidden }) => isForbidden);
+}
+
+/** True only for a local cluster, because any other can hold production data. */
+export function canSuggestWrites({ nodes, readonly }: ScreenState): boolean {
+  return !readonly && Object.values(nodes).some(({ process }) => process !== null);
+}
+
 /** Returns the number of shards, or 0 until a node has reported it. */
 export function shardCount(state: ScreenState): number {
   return Object.values(state.nodes).find((node) => node.told.shards)?.told.shards ?? 0;
@@ -83,6 +93,7 @@ export function absenceOf(state: ScreenState, node: NodeView): NodeAbsence | nul
     return process;
   }
   if (node.link === 'down') return 'down';
+  if (node.isForbidden) return 'forbidden';
   // A status from before the last reconnect is stale.
   if (node.link === 'unknown' || node.heard === null || node.heard < node.linkSince) return 'connecting';
   return state.now - (node.reportDue ?? state.now) < UNRESPONSIVE_AFTER_MS ? null : 'silent';

@@ -1,8 +1,9 @@
 /** Renders the live panels, side by side where they fit. */
 import { Box } from 'ink';
+import { BROWSER_KEY } from '../state/browser-keys.js';
 import { formatKey, PANEL_COLLECTIONS, PANEL_KEYS } from '../state/key-bindings.js';
-import type { ScreenState } from '../state/screen-state.js';
-import { scrolledState } from '../state/selectors.js';
+import type { PanelName, ScreenState } from '../state/screen-state.js';
+import { canSuggestWrites, isStatusForbidden, scrolledState } from '../state/selectors.js';
 import { BOX_FRAME_WIDTH, drawBox } from './box.js';
 import { Lines } from './Lines.js';
 import { type PanelBand, type ScreenLayout, widthAt } from './layout.js';
@@ -60,11 +61,7 @@ function panelRows(
   const offset = isOpen ? state.scroll : 0;
   const rows = panel.renderTable(state, { width: width - BOX_FRAME_WIDTH, offset, rows: height - 2 }, theme);
   if (panel.example !== undefined && panel.count(state) === 0 && rows.length < height - 2)
-    rows.push(
-      state.readonly
-        ? [dim('Nothing to show yet.')]
-        : [dim('Nothing to show yet. Try '), span(panel.example, { tone: 'command' })],
-    );
+    rows.push(emptyPanelRow(state, panel.name, panel.example));
   while (rows.length < height - 2) rows.push([]);
   const borderStyle = isOpen ? { tone: 'command' as const } : { dim: true };
   const title = span(panel.title ?? panel.name, isOpen ? { bold: true } : { dim: true });
@@ -102,4 +99,11 @@ function hiddenText(state: ScreenState, panel: LivePanel, shown: number): string
   if (isRecentOnly && (isOpen || (count <= shown && count >= REPORTED_ENTRIES_MAX)))
     parts.push('recent only, ^G lists all');
   return parts.join('   ');
+}
+
+function emptyPanelRow(state: ScreenState, name: PanelName, example: string): ScreenRow {
+  if (isStatusForbidden(state) && name !== 'queues')
+    return [dim(`This panel needs the permission \`read all\`. ${formatKey(BROWSER_KEY)} lists what you can read.`)];
+  if (!canSuggestWrites(state)) return [dim('Nothing to show yet.')];
+  return [dim('Nothing to show yet. Try '), span(example, { tone: 'command' })];
 }

@@ -9,7 +9,7 @@ import type { ScrollRange } from '../state/browser-input.js';
 import type { BrowserState, ListState } from '../state/browser-state.js';
 import { isGroupAvailable, selectGroups } from '../state/group-summaries.js';
 import type { ScreenState } from '../state/screen-state.js';
-import { shardCount } from '../state/selectors.js';
+import { canSuggestWrites, shardCount } from '../state/selectors.js';
 import { BOX_FRAME_WIDTH, drawBox } from './box.js';
 import { detailRows } from './browser-details.js';
 import { adviceRows, browserFooter, filterText, positionText, statusRows } from './browser-status.js';
@@ -107,12 +107,8 @@ function titleRow({ list: { address, summary }, opened }: BrowserState, theme: T
   ];
 }
 
-function listRows(
-  { browser: { list, problem }, readonly }: ScreenState,
-  width: number,
-  height: number,
-  theme: Theme,
-): ScreenRow[] {
+function listRows(state: ScreenState, width: number, height: number, theme: Theme): ScreenRow[] {
+  const { list, problem } = state.browser;
   const { columns, noun, emptyText, example } = collectionAt(list.address);
   const tabs = tabRow(list, width);
   if (list.window.items.length > 0) {
@@ -120,7 +116,7 @@ function listRows(
     return [tabs, ...(problem === '' ? table : table.map(fadeRow))];
   }
   if (problem !== '' || list.window.unavailable.length > 0) return [tabs];
-  const suggestion = example === undefined || readonly ? '' : ` Try \`${example}\` at the prompt.`;
+  const suggestion = example === undefined || !canSuggestWrites(state) ? '' : ` Try \`${example}\` at the prompt.`;
   const noItemText = list.filter === '' ? emptyText + suggestion : `No ${noun} matches the filter.`;
   const text = list.phase === 'current' ? noItemText : 'Loading...';
   return [tabs, [], ...wrapText(span(text).text, width - 2, height).map((line) => [dim(`  ${line}`)])];

@@ -4,7 +4,7 @@ import type { CursorPosition } from '../../terminal/frame-writer.js';
 import { confirmationKeys } from '../state/answers.js';
 import { formatKeys, REWIND_BINDINGS } from '../state/key-bindings.js';
 import type { ScreenState } from '../state/screen-state.js';
-import { scrolledState } from '../state/selectors.js';
+import { canSuggestWrites, isStatusForbidden, scrolledState } from '../state/selectors.js';
 import { BOX_FRAME_WIDTH } from './box.js';
 import { browserCursor } from './browser-rows.js';
 import { computeLayout, type ScreenLayout } from './layout.js';
@@ -57,8 +57,15 @@ function popupRows(state: ScreenState, layout: ScreenLayout, theme: Theme): Scre
 }
 
 /** Suggestions for an empty console: a command, a follow-up command and a description. */
-function welcomeExamples({ nodes, readonly }: ScreenState): (readonly [string, string, string])[] {
-  if (readonly) return [['queues', 'health', 'list the queues, check the cluster']];
+function welcomeExamples(state: ScreenState): (readonly [string, string, string])[] {
+  const { nodes } = state;
+  const follow = ['tail', 'panel raft', 'follow each node, compare Raft logs'] as const;
+  if (isStatusForbidden(state))
+    return [
+      ['queues', 'locks', 'list your queues and locks'],
+      ['keys', 'ls', 'list your keys and files'],
+    ];
+  if (!canSuggestWrites(state)) return [['queues', 'health', 'list the queues, check the cluster'], follow];
   return [
     ['enqueue 5', 'dequeue', 'send and receive a value'],
     // Only a `memory` write shows state M, and it needs a second node.
@@ -70,7 +77,7 @@ function welcomeExamples({ nodes, readonly }: ScreenState): (readonly [string, s
         ] as const)),
     // Only the supervisor of a local cluster can restart a node.
     ...(nodes['n1']?.process ? [['kill leader', 'start leader', 'watch an election, restart the node'] as const] : []),
-    ['tail', 'panel raft', 'follow each node, compare Raft logs'],
+    follow,
   ];
 }
 

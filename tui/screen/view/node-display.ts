@@ -49,6 +49,7 @@ const CONDITION_STYLES: Readonly<Record<NodeCondition | 'cut-off', ConditionStyl
   'no-replica': { glyph: 'dot', label: 'no replica', tone: 'plain' },
   'cut-off': { glyph: 'down', label: 'ISOLATED', tone: 'bad' },
   connecting: { glyph: 'waiting', label: 'connecting', tone: 'plain' },
+  forbidden: { glyph: 'dot', label: 'connected', tone: 'plain' },
   silent: { glyph: 'waiting', label: 'NO RESPONSE', tone: 'warn' },
   down: { glyph: 'down', label: 'DOWN', tone: 'bad' },
   starting: { glyph: 'waiting', label: 'starting', tone: 'plain' },
@@ -249,6 +250,8 @@ function describeCondition(state: ScreenState, node: NodeView, condition: NodeDi
       return describeIsolation(state, node);
     case 'connecting':
       return 'no status received yet';
+    case 'forbidden':
+      return 'status needs `read all`';
     case 'silent':
       return `no response for ${formatDuration(state.now - (node.heard ?? state.now))}`;
     case 'down':

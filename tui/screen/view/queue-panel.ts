@@ -30,6 +30,10 @@ function queueColumns(width: number, visible: readonly QueuePanelRow[], state: S
   const figure = (...args: Parameters<typeof text>): SizedColumn => ({ ...text(...args), align: 'right' });
   const count = (header: string, countOf: (queue: QueuePanelRow) => number) =>
     figure(header, (queue) => numberSpan(formatCompactCount(countOf(queue))));
+  const rates = [
+    figure('IN/S', (queue) => numberSpan(formatRate(queue.incomingPerSecond)), 5),
+    figure('OUT/S', (queue) => numberSpan(formatRate(queue.outgoingPerSecond))),
+  ];
   const total = countQueues(state);
   const name = text(total > visible.length ? `${visible.length} of ${total}` : 'QUEUE', (queue) => span(queue.name));
   // WHY, DELAYED and BLOCKED appear only while they have a value, because they displace the rates and the workers.
@@ -39,8 +43,7 @@ function queueColumns(width: number, visible: readonly QueuePanelRow[], state: S
     ...(visible.some(blockedCount) ? [count('BLOCKED', blockedCount)] : []),
     count('TAKEN', ({ taken }) => taken),
     figure('DEAD', deadLetterSpan),
-    figure('IN/S', (queue) => numberSpan(formatRate(queue.incomingPerSecond)), 5),
-    figure('OUT/S', (queue) => numberSpan(formatRate(queue.outgoingPerSecond))),
+    ...(visible.every(({ hasRates }) => hasRates) ? rates : []),
     ...(visible.some(isHeldBack) ? [text('WHY', causeSpan)] : []),
     { header: 'WORKERS', width: 'WORKERS'.length, cell: (queue) => [span(describeWorkers(queue, workersWidth))] },
   ];
@@ -62,7 +65,7 @@ function summarize(queue: QueuePanelRow): ScreenRow {
     ...(blockedCount(queue) > 0 ? [span(` ${formatCompactCount(blockedCount(queue))} blocked`)] : []),
     ...(queue.taken > 0 ? [span(` ${formatCompactCount(queue.taken)} taken`)] : []),
     ...(queue.dead > 0 ? [span(` ${formatCompactCount(queue.dead)} dead`, { tone: 'warn', bold: true })] : []),
-    dim(` ${formatRate(queue.outgoingPerSecond)}/s `),
+    dim(queue.hasRates ? ` ${formatRate(queue.outgoingPerSecond)}/s ` : ' '),
   ];
 }
 

@@ -152,8 +152,9 @@ describe('TUI rendering', () => {
     expect(await screen.text()).to.match(/seat +E +· +· +written back by n1/);
   });
 
-  it('suggests an example command in an empty panel', async () => {
+  it('suggests an example command in an empty panel of a local cluster', async () => {
     const screen = sessionScene(render({ columns: 80, rows: 24 }));
+    screen.store.dispatch({ kind: 'processes', nodes: ['n1', 'n2', 'n3'].map((id) => localNode(id, 'running')) });
     for (const [panel, example] of Object.entries({
       queues: 'enqueue 5',
       locks: 'acquire deploy',

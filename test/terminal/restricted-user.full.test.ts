@@ -1,0 +1,70 @@
+/** Tests the TUI of users who may not read the nodes' status, on a cluster with TLS. */
+import { expect } from 'chai';
+import { CertifiedCluster } from '../support/processes/certified-cluster.js';
+import { CLI_PROGRAM } from '../support/processes/programs.js';
+import { PseudoTerminal } from '../support/tui/pseudo-terminal.js';
+
+const OUTAGE_WORDS = /DOWN|NO RESPONSE|UNAVAILABLE|quorum/;
+
+describe('the TUI on a secured cluster', function () {
+  this.timeout(120_000);
+  let secured: CertifiedCluster;
+  let terminal: PseudoTerminal;
+
+  before(async () => {
+    secured = await CertifiedCluster.make();
+    for (const queue of ['team:mail', 'payroll']) await secured.operator.queue(queue).produce(1);
+  });
+  afterEach(() => terminal.close());
+  after(() => secured?.[Symbol.asyncDispose]());
+
+  async function open(user: string, permissions: string, size = { columns: 120, rows: 40 }): Promise<void> {
+    const env = { CONCORD_SECRET: await secured.createUser(user, permissions) };
+    terminal = new PseudoTerminal(CLI_PROGRAM, ['--connect', secured.cluster.addresses.join()], { ...size, env });
+  }
+
+  for (const size of [
+    { columns: 120, rows: 40 },
+    { columns: 80, rows: 24 },
+  ])
+    it(`names the missing permission, and shows only the user's queues, at ${size.columns} columns`, async () => {
+      await open(`team${size.columns}`, 'write queue=team:*', size);
+      await terminal.until('the queue', (screen) => /team:mail +1 /.test(screen.text()));
+      await terminal.until('three nodes', (screen) => screen.text().match(/n\d . connected/g)?.length === 3);
+      expect(terminal.text()).to.match(/CONNECTED: health needs (the permission )?`read all`/);
+      expect(terminal.rawOutput)
+        .not.to.match(OUTAGE_WORDS)
+        .and.not.to.match(/payroll|IN\/S|enqueue/);
+    });
+
+  it('suggests no write, because the cluster is not local', async () => {
+    await open('admin', 'operate');
+    await terminal.waitForText('any one node can fail');
+    expect(terminal.text()).to.include('Try these commands');
+    terminal.sendKeys('panel locks\r');
+    await terminal.waitForText('Nothing to show yet.');
+    expect(terminal.rawOutput).not.to.match(/enqueue|write city|acquire deploy/);
+  });
+
+  it('reports no outage if `read all` is revoked', async () => {
+    await open('auditor', 'read all');
+    await terminal.waitForText('any one node can fail');
+    await terminal.waitForText('payroll');
+    await secured.operator.command('user.set', ['auditor', [['read', 'queue', 'team:*']], 2, null, 0]);
+    await terminal.until('only the permitted queue', (screen) => {
+      const text = screen.text();
+      return text.includes('CONNECTED') && text.includes('team:mail') && !text.includes('payroll');
+    });
+    expect(terminal.rawOutput).not.to.match(OUTAGE_WORDS);
+  });
+
+  it('still reports a node that is down, and its return', async () => {
+    await open('locker', 'write lock=team:*');
+    await terminal.until('three nodes', (screen) => screen.text().match(/n\d . connected/g)?.length === 3);
+    await secured.cluster.kill('n2');
+    await terminal.waitForText('CONNECTED, but not to n2');
+    expect(terminal.text()).to.match(/n2 . DOWN/);
+    await secured.cluster.start('n2');
+    await terminal.waitForText('CONNECTED: health');
+  });
+});

@@ -1,0 +1,65 @@
+/** Polls the queues that a user may read if the nodes withhold their status, which normally feeds the queues panel. */
+import { type ListedQueue, readQueuePage } from '../../protocol/client/admin/queue-pages.js';
+import type { Cluster } from '../../protocol/client/types.js';
+import { ConcordError } from '../../protocol/errors.js';
+import type { Timer } from '../../protocol/platform/env.js';
+import type { QueueState } from '../../protocol/schema/node-state.js';
+import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
+import type { ScreenStore } from './command-runner.js';
+import { isStatusForbidden } from './state/selectors.js';
+import type { ScreenClock } from './state/store.js';
+
+const POLL_INTERVAL_MS = 2000;
+const POLLED_QUEUES_PER_SHARD_MAX = 50;
+
+/** Returns a function that stops polling. */
+export function pollQueues(getCluster: () => Promise<Cluster>, store: ScreenStore, clock: ScreenClock): () => void {
+  const controller = new AbortController();
+  const options = { signal: controller.signal, timeout_ms: POLL_INTERVAL_MS };
+  let timer: Timer | undefined;
+  const poll = async () => {
+    const cluster = await getCluster().catch(() => undefined);
+    if (cluster === undefined) return;
+    const pages = await Promise.allSettled(
+      cluster.groups
+        .filter((group) => group !== COORDINATION_GROUP)
+        .map((group) =>
+          readQueuePage(cluster, { group, glob: '', after: '', n: POLLED_QUEUES_PER_SHARD_MAX }, options),
+        ),
+    );
+    if (controller.signal.aborted) return;
+    const queues = pages.flatMap((page) => (page.status === 'fulfilled' ? page.value.map(toQueueState) : []));
+    store.dispatch({ kind: 'queues', queues }, 'soon');
+    // A user without any permission on queues would otherwise cause a stream of rejected requests.
+    if (!pages.some(isForbidden)) timer = clock.after(POLL_INTERVAL_MS, () => void poll());
+  };
+  const unsubscribe = store.subscribe(() => {
+    if (!isStatusForbidden(store.get())) return;
+    unsubscribe();
+    void poll();
+  });
+  return () => {
+    controller.abort();
+    timer?.cancel();
+    unsubscribe();
+  };
+}
+
+function isForbidden(page: PromiseSettledResult<unknown>): boolean {
+  return page.status === 'rejected' && page.reason instanceof ConcordError && page.reason.code === 'FORBIDDEN';
+}
+
+/** A listing has no counters for rates, and no client names. */
+function toQueueState({ name, counts, workers, settings, paused_ms }: ListedQueue): QueueState {
+  const cause = settings.paused || paused_ms > 0 ? ({ cause: 'paused' } as const) : {};
+  return {
+    name,
+    ...counts,
+    delayed: counts.delayed + counts.blocked,
+    came: 0,
+    left: 0,
+    workers,
+    clients: [],
+    ...cause,
+  };
+}
