@@ -19,6 +19,8 @@ const RESERVE_MIN = 16;
 const BORROWED_FRACTION_MAX = 1 / 4;
 const ADMITTED_FRACTION = 1 / 4;
 const KEEPALIVE_FRACTION = 1 / 2;
+/** Keepalive threads can keep their connections in this part of their reserve. In the rest, they take turns. */
+const KEEPALIVE_REUSE_FRACTION = 1 / 2;
 const OPERATOR_CONNECTIONS = 32;
 /** A member has a connection for its cache and one for files. Either can linger while its successor opens. */
 const CONNECTIONS_PER_MEMBER = 4;
@@ -33,7 +35,7 @@ export interface ConnectionLimits {
   readonly handshakes: number;
   /** The reserve for clients that reconnect, or need another connection. */
   readonly admitted: number;
-  /** The reserve for keepalive threads, whose connections last for one request. */
+  /** The reserve for keepalive threads. */
   readonly keepalive: number;
 }
 
@@ -173,6 +175,12 @@ export class ConnectionSlots {
         ? (takeReserved() ?? takeGeneral(clients_max))
         : (takeGeneral(clients_max) ?? takeReserved());
     return release ?? (isAdmitted ? takeGeneral(clients_max + this.limits.admitted) : undefined) ?? this.#refuse(user);
+  }
+
+  /** True if the next keepalive thread that takes a slot can keep it for further keepalives. */
+  canReuseKeepalive(user: string | undefined): boolean {
+    const [pool, max] = [this.#reserves.keepalive, this.limits.keepalive * KEEPALIVE_REUSE_FRACTION];
+    return pool.sockets < max && pool.hasRoomForUser(user, max);
   }
 
   #reserveSizeOf(kind: Exclude<Applicant['kind'], 'application'>): number {

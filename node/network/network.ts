@@ -14,6 +14,7 @@ import {
   FEATURE_CHUNK_RENEWAL,
   FEATURE_CHUNKED_VALUES,
   FEATURE_FLOW,
+  FEATURE_KEEPALIVE_REUSE,
   FEATURE_RESERVE,
   FEATURE_VERSIONS,
   FEATURE_WAKEUP,
@@ -216,8 +217,12 @@ export class NodeNetwork {
     const admit = (hello: MessageOf<'hello'>, connection: Connection) => {
       this.#handshakes.delete(socket);
       const { id } = this.#options;
-      if (hello.to === '' || hello.to === id) return this.#respondToHello(hello, () => takeSlot(hello, false));
-      if (hello.role === 'client') return this.#proxyToMember(hello, connection, () => takeSlot(hello, true));
+      const grants = this.#canKeepConnection(hello, login) ? [FEATURE_KEEPALIVE_REUSE] : [];
+      if (hello.to === '' || hello.to === id) return this.#respondToHello(hello, () => takeSlot(hello, false), grants);
+      if (hello.role === 'client') {
+        const forwarded = { ...hello, features: [...hello.features, ...grants] };
+        return this.#proxyToMember(forwarded, connection, () => takeSlot(hello, true));
+      }
       // Ignore the rest of the `hello`, because it describes the intended member and not this node.
       return new ConcordError('WRONG_NODE', `expected node ${hello.to} at this address, but found ${id}`, {
         details: { id },
@@ -328,7 +333,17 @@ export class NodeNetwork {
     return socket.certified || findClaim(features, 'os_user') !== null ? 'operator' : 'application';
   }
 
-  #respondToHello(hello: MessageOf<'hello'>, takeSlot: TakeSlot): MessageOf<'welcome'> | ConcordError {
+  /** A proxied connection also occupies the proxy's reserve, so both nodes must have room. */
+  #canKeepConnection({ features }: MessageOf<'hello'>, login: Login | null): boolean {
+    if (findClaim(features, 'purpose') !== 'keepalive' || !this.slots.canReuseKeepalive(login?.user)) return false;
+    return findClaim(features, 'proxied') === null || features.includes(FEATURE_KEEPALIVE_REUSE);
+  }
+
+  #respondToHello(
+    hello: MessageOf<'hello'>,
+    takeSlot: TakeSlot,
+    grants: readonly string[],
+  ): MessageOf<'welcome'> | ConcordError {
     if (this.#isClosing) return new ConcordError('STOPPING', `${this.#options.id} is stopping`);
     const error = hello.role === 'peer' ? this.members.admit(hello) : (this.#validateClientHello(hello) ?? takeSlot());
     if (error !== null) return error;
@@ -343,6 +358,7 @@ export class NodeNetwork {
       address: this.address,
       features: [
         this.#instanceId,
+        ...grants,
         ...(hello.role === 'peer' ? this.members.features.featuresFor(hello.id) : this.#clientFeatures(hello)),
       ],
       frame_bytes_max: LIMITS.frame_bytes_max,

@@ -546,3 +546,5 @@ export const FEATURE_AVOIDED = 'avoided:1';
 export const FEATURE_CHUNKED_VALUES = 'chunked_values:1';
 /** In `hello`: the client polls for purges during an upload, and then uses the upload's chunks again. */
 export const FEATURE_CHUNK_RENEWAL = 'chunk_renewal:1';
+/** In `welcome`: a keepalive thread can keep this connection. In a proxied `hello`: the proxy allows that too. */
+export const FEATURE_KEEPALIVE_REUSE = 'keepalive:reuse';

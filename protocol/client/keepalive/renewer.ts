@@ -2,12 +2,14 @@
  * The logic of the keepalive thread, which renews sessions while the application's event loop is blocked. The thread
  * receives `createRenewer` as source text, so that function must use nothing but its arguments.
  */
-import type { Network, Scheduler, Socket, SocketHandlers, Timer, TrustSettings } from '../../platform/env.js';
+import type { Network, Scheduler, SocketHandlers, Timer, TrustSettings } from '../../platform/env.js';
 
 /** An address through which a member can be reached, and the encoded `hello` frame to send there. */
 export interface KeepaliveRoute {
   readonly address: string;
   readonly hello: Uint8Array;
+  /** True if the address is no member's own, so that each connection can lead to another node. Default: false. */
+  readonly isShared?: boolean;
 }
 
 export interface KeepaliveSession {
@@ -56,7 +58,25 @@ export function createRenewer({ scheduler, network }: RenewerEnvironment): Sessi
   /** The thread takes over after this fraction of the TTL. An unblocked event loop renews after a third of the TTL. */
   const TAKEOVER_TTL_FRACTION = 1 / 2;
   const RETRY_TTL_FRACTION = 1 / 10;
+  /** The timeout of a handshake or a keepalive. It is below the TTL that a new leader grants to every session. */
+  const TIMEOUT_TTL_FRACTION = 3 / 4;
+  /** An unused connection stays open this long, because an application that has blocked often blocks again. */
+  const IDLE_TTL_FRACTION = 1;
+  // Copies of the protocol's declarations, which this function cannot import.
+  const FEATURE_KEEPALIVE_REUSE = 'keepalive:reuse';
+  const PING_FRAME = [0, 0, 0, 3, 0x92, 4, 0];
+  const PONG_MESSAGE = 5;
   const FAILURE_MESSAGE = 22;
+
+  /** A connection of the keepalive thread. It has at most one keepalive in flight. */
+  interface Channel {
+    readonly routeKey: string;
+    /** True if the node's welcome allows further keepalives. Otherwise other clients may need the connection's slot. */
+    isReusable: boolean;
+    /** Sends a keepalive unless one is under way. Returns false if the connection may not reach its node. */
+    renew(): boolean;
+    close(): void;
+  }
 
   interface Renewal {
     session: KeepaliveSession;
@@ -64,8 +84,8 @@ export function createRenewer({ scheduler, network }: RenewerEnvironment): Sessi
     /** The route of the last successful keepalive, or initially the first route. */
     bestRoute: KeepaliveRoute | undefined;
     timer: Timer | undefined;
-    /** The attempts that have not ended. Each can occupy a connection of a node's reserve. */
-    readonly attempts: Set<Socket>;
+    /** Each channel can occupy a connection of a node's reserve. */
+    readonly channels: Set<Channel>;
   }
   const renewals = new Map<number, Renewal>();
 
@@ -89,16 +109,95 @@ export function createRenewer({ scheduler, network }: RenewerEnvironment): Sessi
     for (const route of routes) sendKeepalive(renewal, route);
   }
 
+  /** A new connection would cost a busy node another TLS handshake, and would wait behind the existing one. */
   function sendKeepalive(renewal: Renewal, route: KeepaliveRoute): void {
+    const routeKey = `${route.address} ${route.hello}`;
+    let isUnderWay = false;
+    for (const channel of renewal.channels) if (channel.routeKey === routeKey && channel.renew()) isUnderWay = true;
+    if (!isUnderWay) openChannel(renewal, route, routeKey);
+  }
+
+  function openChannel(renewal: Renewal, route: KeepaliveRoute, routeKey: string): void {
     const { question, yes, renewed, ttl_ms, trust } = renewal.session;
-    let sent_ms = 0;
+    let isWelcomed = false;
+    /** True if the node has accepted the TCP connection or, after its welcome, has responded to the last ping. */
+    let isReachable = false;
+    /** When the keepalive in flight was sent. Undefined if there is none. */
+    let sent_ms: number | undefined;
     let received = Buffer.alloc(0);
+    let timer: Timer | undefined;
+
+    const closeAfter = (ttlFraction: number) => {
+      timer?.cancel();
+      timer = scheduler.after(ttl_ms * ttlFraction, channel.close);
+    };
+    const forget = () => {
+      timer?.cancel();
+      renewal.channels.delete(channel);
+    };
+    const closeOthers = (shouldClose: (other: Channel) => boolean) => {
+      for (const other of renewal.channels) if (other !== channel && shouldClose(other)) other.close();
+    };
+    const ask = () => {
+      sent_ms = scheduler.now();
+      socket.write(Buffer.from(question));
+      closeAfter(TIMEOUT_TTL_FRACTION);
+    };
+    const onEstablished = () => {
+      if (route.isShared) return;
+      isReachable = true;
+      closeOthers((other) => other.routeKey === routeKey && !other.isReusable);
+    };
+    const onResponse = (isRenewed: boolean) => {
+      if (isRenewed) {
+        const sent_us = BigInt(Math.floor((sent_ms ?? 0) * 1000));
+        if (sent_us > Atomics.load(renewed, 1)) Atomics.store(renewed, 1, sent_us);
+        renewal.consecutiveMisses = 0;
+        renewal.bestRoute = route;
+        closeOthers((other) => other.routeKey === routeKey || !other.isReusable);
+      }
+      sent_ms = undefined;
+      // The next connection to a shared address can lead to the leader.
+      if (channel.isReusable && (isRenewed || !route.isShared)) closeAfter(IDLE_TTL_FRACTION);
+      else channel.close();
+    };
+    const onFrame = (frame: Buffer) => {
+      const messageNumber = frame[5];
+      // Wait for the welcome (the first frame), because a relaying node does not forward earlier data.
+      if (!isWelcomed) {
+        isWelcomed = true;
+        isReachable = true;
+        channel.isReusable = frame.includes(FEATURE_KEEPALIVE_REUSE);
+        ask();
+      } else if (messageNumber === PONG_MESSAGE) isReachable = true;
+      else if (messageNumber === FAILURE_MESSAGE) onResponse(false);
+      else if (frame.equals(yes)) onResponse(true);
+    };
+    const channel: Channel = {
+      routeKey,
+      isReusable: false,
+      renew() {
+        if (!isWelcomed) return isReachable;
+        const isUnderWay = isReachable || sent_ms === undefined;
+        if (sent_ms === undefined) ask();
+        // The pong distinguishes a leader that is slow to respond from a connection that was lost without notice.
+        isReachable = false;
+        socket.write(Buffer.from(PING_FRAME));
+        return isUnderWay;
+      },
+      close() {
+        forget();
+        socket.destroy();
+      },
+    };
     const handlers: SocketHandlers = {
+      established: onEstablished,
       open(secret) {
+        onEstablished();
         const hello = Buffer.from(route.hello);
         // Replace the first secret in the `hello` frame with the chosen one. All of a user's secrets have equal length.
         const offset = hello.lastIndexOf(trust?.secrets?.[0]?.text ?? '');
-        if (secret !== undefined && offset < 0) socket.destroy();
+        if (secret !== undefined && offset < 0) channel.close();
         else {
           secret?.copy(hello, offset);
           socket.write(hello);
@@ -106,34 +205,18 @@ export function createRenewer({ scheduler, network }: RenewerEnvironment): Sessi
       },
       data(chunk) {
         received = Buffer.concat([received, chunk]);
-        for (let end = 0; received.length >= 4; received = received.subarray(end)) {
+        for (let end = 0; received.length >= 4 && renewal.channels.has(channel); received = received.subarray(end)) {
           end = 4 + received.readUInt32BE(0);
           if (received.length < end) return;
-          // Wait for the welcome (the first frame), because a relaying node does not forward earlier data.
-          if (sent_ms === 0) {
-            sent_ms = scheduler.now();
-            socket.write(Buffer.from(question));
-          }
-          // A node that is not the leader sends nothing more after its failure. The byte is the message's number.
-          if (received[5] === FAILURE_MESSAGE) socket.destroy();
-          if (!received.subarray(0, end).equals(yes)) continue;
-          const sent_us = BigInt(Math.floor(sent_ms * 1000));
-          if (sent_us > Atomics.load(renewed, 1)) Atomics.store(renewed, 1, sent_us);
-          renewal.consecutiveMisses = 0;
-          renewal.bestRoute = route;
-          for (const attempt of [...renewal.attempts]) attempt.destroy();
-          return;
+          onFrame(received.subarray(0, end));
         }
       },
       drain() {},
-      close() {
-        timeoutTimer.cancel();
-        renewal.attempts.delete(socket);
-      },
+      close: forget,
     };
     const socket = network.connect(route.address, handlers, { trust });
-    renewal.attempts.add(socket);
-    const timeoutTimer = scheduler.after(ttl_ms * TAKEOVER_TTL_FRACTION, () => socket.destroy());
+    renewal.channels.add(channel);
+    closeAfter(TIMEOUT_TTL_FRACTION);
   }
 
   return (clientNumber, session) => {
@@ -148,6 +231,7 @@ export function createRenewer({ scheduler, network }: RenewerEnvironment): Sessi
       return;
     }
     previous?.timer?.cancel();
+    for (const channel of previous?.channels ?? []) channel.close();
     renewals.delete(clientNumber);
     if (session === null) return;
     const renewal: Renewal = {
@@ -155,7 +239,7 @@ export function createRenewer({ scheduler, network }: RenewerEnvironment): Sessi
       consecutiveMisses: 0,
       bestRoute: session.ways[0],
       timer: undefined,
-      attempts: new Set(),
+      channels: new Set(),
     };
     renewals.set(clientNumber, renewal);
     checkRenewal(renewal);

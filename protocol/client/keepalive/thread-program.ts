@@ -65,6 +65,7 @@ function threadMain(
               attachSocket(connected);
               handlers.open(secret === undefined ? undefined : Buffer.from(secret));
             },
+            established: () => handlers.established?.(),
             failed: (error) => handlers.close(error),
           });
         return {

@@ -20,6 +20,8 @@ const HEDGE_INTERVAL_MS = 1000;
 const HEDGE_INITIAL_INTERVAL_MS = 2000;
 /** While a slow node has an attempt in its accept queue, the interval of hedged attempts grows up to this value. */
 const HEDGE_BACKOFF_MS_MAX = 10_000;
+/** For this long, an attempt in a node's accept queue is hedged only if a needed node may respond on another path. */
+const QUEUED_PATIENCE_MS = 10_000;
 /** Timeout for a direct TCP connect to a member, if another member could relay to it instead. */
 const DIRECT_CONNECT_TIMEOUT_MS = 2000;
 /** The minimum of that timeout if the direct path is known to have failed, and the interval at which it is checked. */
@@ -48,6 +50,8 @@ export interface DialOwner {
   /** Returns `up` if any connected node reaches the member, and undefined if none reports on it, as up to 0.8.0. */
   reportedStateOf(node: string): 'up' | 'down' | undefined;
   needFor(node: string): MemberNeed;
+  /** True if the address is a member's own. Any other address can be a load balancer's, and lead to any node. */
+  isMemberAddress(address: string): boolean;
 }
 
 /** The link, which receives the events of each connection attempt. */
@@ -283,6 +287,9 @@ export class Dialer {
     if (this.#isDispensable) return;
     // Each attempt that reaches a slow node costs it a loop iteration, and delays the clients behind it in its queue.
     const now_ms = this.#timers.now();
+    const age_ms = now_ms - this.#dialedAt_ms;
+    const isPatient = this.#isQueuedAtNode && age_ms < QUEUED_PATIENCE_MS;
+    if (isPatient && this.#need === 'none') return;
     const isWaiting = this.connection?.isAwaitingWelcome === true;
     const isBackingOff = isWaiting && now_ms < this.#hedgeBackoffEnd_ms;
     if (isBackingOff && !this.isRelayed) return;
@@ -290,12 +297,12 @@ export class Dialer {
     const useRelay = !isBackingOff && (alternates && this.#hedgeCount++ % 2 === 0 ? !this.isRelayed : this.isRelayed);
     const relay = useRelay && this.#canTryRelay ? this.#relays.nextForHedge() : '';
     const route = relay === '' ? { address: this.address, to: '' } : { address: relay, to: this.#link.node };
-    const age_ms = now_ms - this.#dialedAt_ms;
     if (isWaiting && (relay !== '' || !this.isRelayed))
       this.#hedgeBackoffEnd_ms = now_ms + Math.min(2 * age_ms, HEDGE_BACKOFF_MS_MAX);
-    // A client's first TLS connection passes through that queue twice, because it first reads the node's certificates.
-    const isFirstConnection = this.#link.incarnation === '';
-    if (this.#isQueuedAtNode && relay === '' && isFirstConnection && age_ms < HEDGE_BACKOFF_MS_MAX) return;
+    // A second direct attempt joins the same queue, unless the address is a load balancer's. Before its first welcome,
+    // the client cannot know that.
+    const mayBeBalanced = this.#link.incarnation !== '' && !this.#owner.isMemberAddress(this.address);
+    if (isPatient && relay === '' && !mayBeBalanced) return;
     this.#hedge?.connection.destroy();
     this.#hedge = { connection: dial(this.#env, route.address, this.#owner.buildHello(route.to), this.#link), route };
   }

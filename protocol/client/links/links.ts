@@ -318,6 +318,10 @@ export class LinkPool implements LinkOwner {
     return this.#clientPools.some((pool) => pool !== this && pool.connectedLink(node)?.isRelayed === true);
   }
 
+  isMemberAddress(address: string): boolean {
+    return [...this.#addressByMember.values()].includes(address);
+  }
+
   onLinkQuiet({ node }: Link): void {
     this.#mainLinks?.connectedLink(node)?.ping();
   }

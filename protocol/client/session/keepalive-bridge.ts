@@ -12,7 +12,7 @@ import type { Queries } from './calls/query.js';
 
 /** The uptime clock's resolution. To be safe, the keepalive thread's renewals count as sent this much earlier. */
 const CLOCK_RESOLUTION_MS = 10;
-/** A constant id is enough, because each connection of the keepalive thread carries only one request. */
+/** A constant id is enough, because each connection of the keepalive thread has at most one keepalive in flight. */
 const CORRELATION_ID = 1;
 const SECRET_REFRESH_INTERVAL_MS = 10_000;
 /** With `max_blocked_ms`, how often per TTL the event loop shows the keepalive thread that it is running. */
@@ -97,7 +97,7 @@ export class KeepaliveBridge {
     this.#refreshSecret(sent_ms);
   }
 
-  /** Reloads the secret, because the keepalive thread always reconnects and needs a new secret after a CA change. */
+  /** Reloads the secret, because the keepalive thread opens its own connections and needs a new secret after a CA change. */
   #refreshSecret(now_ms: number): void {
     if (
       !this.#isActive ||
@@ -171,7 +171,9 @@ export class KeepaliveBridge {
     if (settings === this.#sentSettings) return;
     this.#sentSettings = settings;
     const ways = routes.map(({ address, hello }): KeepaliveRoute => {
-      return { address, hello: encodeFrame({ ...hello, features: withClaim(hello.features, 'purpose', 'keepalive') }) };
+      const features = withClaim(hello.features, 'purpose', 'keepalive');
+      const isShared = !this.#queries.links.isMemberAddress(address);
+      return { address, hello: encodeFrame({ ...hello, features }), isShared };
     });
     this.#thread?.keep({
       ttl_ms: this.#ttl_ms,

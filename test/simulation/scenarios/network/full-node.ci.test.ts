@@ -13,6 +13,8 @@ import { expectFailure, makeLeader, RawClient } from '../scenario-helpers.js';
 
 type Hello = Partial<MessageOf<'hello'>>;
 
+import { Fleet } from './fleet-fixture.js';
+
 const SECRET = `ann@sim/${'x'.repeat(43)}`;
 const ANN = { user: 'ann', secret: () => Buffer.from(SECRET), trust: null };
 const OPERATOR: Hello = { features: ['purpose:operator'] };
@@ -105,6 +107,21 @@ describe('a node at its connection limit', () => {
     await fillAll(admitted(), OPERATOR);
     await expectLockToOutlastBlock(client, 'app');
   });
+
+  for (const isProxied of [false, true])
+    it(`lets more keepalive threads than its reserve holds take turns${isProxied ? ' as their proxy' : ''}`, async () => {
+      await start();
+      const count = isProxied ? 30 : 50;
+      if (isProxied)
+        for (let i = 0; i < count; i++) for (const id of ['n1', 'n3']) cluster.network.block(`app${i}`, id);
+      const fleet = await new Fleet(cluster).grow(count);
+      await fillAll(admitted());
+      for (const name of fleet.names) cluster.processOf(name).blockEventLoop();
+      await cluster.advance(30_000);
+      for (const name of fleet.names) cluster.processOf(name).resume();
+      await cluster.advance(1000);
+      expect(fleet.lostLocks).to.equal(0);
+    });
 
   it('lets an admitted client reconnect and transfer files, while new clients compete for its slots', async () => {
     await start();

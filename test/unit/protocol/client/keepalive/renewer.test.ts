@@ -17,7 +17,7 @@ describe('session renewer', () => {
       network: {
         connect() {
           connections++;
-          return stub({});
+          return stub({ destroy() {} });
         },
       },
     });
@@ -62,7 +62,7 @@ describe('client keepalive thread', () => {
     return fake.nodes.map(({ received }, i) => received.slice(before[i]).map(({ kind }) => kind));
   }
 
-  it('sends a keepalive to the leader every half TTL while the event loop is blocked, and then closes its connection', async () => {
+  it('sends a keepalive to the leader every half TTL while the event loop is blocked, and keeps no connection that the node has not granted', async () => {
     const lock = await env.result(cluster.lock('k').acquire());
     const [leader, ...others] = await receivedWhileBlocked(10 * TTL_MS);
     expect(new Set(leader)).to.deep.equal(new Set(['keepalive']));
