@@ -1,6 +1,8 @@
 /** Serves read-only metrics and health checks over HTTP, on a separate port because scrapers have no certificates. */
 import { createServer, type Server, type ServerResponse } from 'node:http';
-import { listenOptionsFor } from '../../protocol/platform/address.js';
+import { type AddressInfo, isIP } from 'node:net';
+import { formatAddress, isLoopback, listenOptionsFor } from '../../protocol/platform/address.js';
+import { createHostGuard } from '../../protocol/platform/host-guard.js';
 import { METRICS_CONTENT_TYPE } from '../../protocol/schema/metric-text.js';
 import type { MetricSeries } from './metrics.js';
 import { formatPrometheus } from './prometheus-format.js';
@@ -26,9 +28,15 @@ export interface MonitoredNode {
  */
 export function serveHttp(address: string, getNode: () => MonitoredNode | null): Server {
   const limits = { requestTimeout: TIMEOUT_MS, headersTimeout: TIMEOUT_MS, connectionsCheckingInterval: 1000 };
-  const server = createServer(limits, ({ method = '', url = '' }, response) => {
+  // A tunnel or a sidecar can forward a scrape for any IP address.
+  const hasAllowedHost = createHostGuard(address, (name) => isIP(name) !== 0);
+  // Beyond loopback, scrapers use DNS names that the node cannot know.
+  let isLocal = true;
+  const server = createServer(limits, (request, response) => {
+    const { method = '', url = '' } = request;
     const node = getNode();
-    if (method === 'GET' || method === 'HEAD') respondSafely(node, response, () => handleRequest(url, node, response));
+    if (method === 'GET' || method === 'HEAD')
+      respondSafely(node, response, () => handleRequest(url, isLocal && !hasAllowedHost(request), node, response));
     else
       sendText(
         response.setHeader('allow', 'GET, HEAD').setHeader('connection', 'close'),
@@ -37,6 +45,10 @@ export function serveHttp(address: string, getNode: () => MonitoredNode | null):
       );
   });
   server.maxConnections = CONNECTIONS_MAX;
+  server.on('listening', () => {
+    const bound = server.address() as AddressInfo;
+    isLocal = isLoopback(formatAddress(bound.address, bound.port));
+  });
   const listen = () => server.listen(listenOptionsFor(address));
   server.on('error', () => {
     if (!server.listening) setTimeout(listen, LISTEN_RETRY_MS).unref();
@@ -44,13 +56,24 @@ export function serveHttp(address: string, getNode: () => MonitoredNode | null):
   return listen();
 }
 
-function handleRequest(url: string, node: MonitoredNode | null, response: ServerResponse): void {
+function handleRequest(
+  url: string,
+  isForeignHost: boolean,
+  node: MonitoredNode | null,
+  response: ServerResponse,
+): void {
   const path = url.split('?', 1)[0];
   // Responding at all proves that the node's event loop is not blocked.
   if (path === '/healthz') sendText(response, 200, 'ok');
   else if (path === '/readyz') sendReadiness(response, node === null ? NO_NODE : node.notReadyReason());
   else if (path === '/readyz/quorum') sendReadiness(response, node === null ? NO_NODE : node.notInQuorumReason());
   else if (path !== '/metrics') sendText(response, 404, 'not found: use /metrics, /healthz, /readyz or /readyz/quorum');
+  else if (isForeignHost)
+    sendText(
+      response,
+      403,
+      'forbidden: on loopback, request /metrics by IP address or as localhost, not by another name',
+    );
   else if (node === null) sendText(response, 503, `no metrics: ${NO_NODE}`);
   else
     streamMetrics(

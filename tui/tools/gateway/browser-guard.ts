@@ -1,7 +1,6 @@
 /** Keeps web pages from using the gateway through the browser of a user who can reach it. */
 import type { IncomingMessage } from 'node:http';
-import { isIP } from 'node:net';
-import { isLoopback, parseAddress } from '../../../protocol/platform/address.js';
+import { createHostGuard } from '../../../protocol/platform/host-guard.js';
 import { HttpError } from './problems.js';
 
 /** A browser must neither render nor embed a response, and no proxy may serve a stale one. */
@@ -12,28 +11,12 @@ export const PROTECTIVE_HEADERS = Object.entries({
   'cache-control': 'no-store',
 });
 
-/**
- * No browser speaks HTTP/1.0. HAProxy's check does, without a host, and so does nginx, with the name of its upstream.
- * A name with a dot stays checked, because a proxy can also forward the name of a page.
- */
-const PROXY_HOST = /^[\w-]*(:\d+)?$/;
-
 export function createBrowserGuard(listen: string, isKnownName: (name: string) => boolean) {
-  const ownName = parseAddress(listen).host.toLowerCase();
-  const isExposed = !isLoopback(listen);
-
-  /** With DNS rebinding, a page reaches the gateway under the page's own name. An IP address cannot be rebound. */
-  function isAllowedHost(host: string): boolean {
-    const [, written, ipv6] = /^([\w.-]+|\[([\da-f:.]+)\])(?::\d+)?$/.exec(host) ?? [];
-    if (written === undefined) return false;
-    const name = ipv6 ?? written;
-    return name === ownName || isLoopback(`${written}:0`) || (isExposed && isIP(name) !== 0) || isKnownName(name);
-  }
-
-  return ({ headers, httpVersion }: IncomingMessage, isApi: boolean): HttpError | undefined => {
+  const hasAllowedHost = createHostGuard(listen, isKnownName);
+  return (request: IncomingMessage, isApi: boolean): HttpError | undefined => {
+    const { headers } = request;
     const host = headers.host?.toLowerCase() ?? '';
-    const isDefaultProxy = httpVersion === '1.0' && PROXY_HOST.test(host);
-    if (!isDefaultProxy && !isAllowedHost(host))
+    if (!hasAllowedHost(request))
       return new HttpError(
         403,
         'FORBIDDEN',

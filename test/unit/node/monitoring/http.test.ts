@@ -1,5 +1,6 @@
 /** Tests a node's HTTP endpoints: Prometheus metrics, liveness and readiness. */
 import { once } from 'node:events';
+import { get } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { expect } from 'chai';
 import { type MonitoredNode, serveHttp } from '../../../../node/monitoring/http.js';
@@ -123,6 +124,26 @@ describe('HTTP endpoints of a node', () => {
     unready = 'the node is catching up in Raft group c';
     expect(await fetchText('/readyz?verbose')).to.equal('503 not ready: the node is catching up in Raft group c\n');
     expect(await fetchText('/healthz'), 'a restart would not help, so the node counts as live').to.equal('200 ok\n');
+  });
+
+  async function statusForHost(path: string, host: string): Promise<number> {
+    const { port } = server.address() as AddressInfo;
+    const [response] = await once(get({ host: '127.0.0.1', port, path, headers: { host } }), 'response');
+    return response.resume().statusCode;
+  }
+
+  it('refuses /metrics on loopback for a foreign host name, but no probe', async () => {
+    expect(await statusForHost('/metrics', 'page.example:7181')).to.equal(403);
+    for (const host of ['localhost:7181', '[::1]:7181', '10.0.0.11:7181'])
+      expect(await statusForHost('/metrics', host), host).to.equal(200);
+    for (const path of ['/healthz', '/readyz', '/readyz/quorum'])
+      expect(await statusForHost(path, 'page.example'), path).to.equal(200);
+  });
+
+  it('serves /metrics beyond loopback for any host name', async () => {
+    server.address = ((bound) => () => ({ ...bound, address: '10.0.0.11' }))(server.address() as AddressInfo);
+    server.emit('listening');
+    expect(await statusForHost('/metrics', 'n1:7180')).to.equal(200);
   });
 
   it('fails only /readyz/quorum if the node has no quorum', async () => {
