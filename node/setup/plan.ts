@@ -3,6 +3,7 @@ import { lookup } from 'node:dns/promises';
 import { once } from 'node:events';
 import net from 'node:net';
 import { parseInvitation } from '../../protocol/client/admin/invitation.js';
+import type { Client } from '../../protocol/client/cluster.js';
 import { connect } from '../../protocol/client/index.js';
 import { quoteForPasting } from '../../protocol/config/setting-text.js';
 import { ConcordError } from '../../protocol/errors.js';
@@ -84,7 +85,7 @@ export async function planJoiningNode(invitation: string, options: SetupOptions)
   );
   const grant = (await cluster.admin(INVITED_COMMAND, options.id === undefined ? {} : { id: options.id }))
     .value as JoinGrant;
-  const advertise = options.advertise || chooseAddress(options.listen, [await findSourceAddress(nodes[0] ?? '')]);
+  const advertise = options.advertise || chooseAddress(options.listen, [await findSourceAddress(cluster as Client)]);
   const listen = options.listen ?? (await wildcardAddressFor(advertise));
   const config = validateOptions({ id: grant.id, ...options, cluster: grant.cluster, advertise, listen });
   await withHttpPort(config, async () => {
@@ -180,7 +181,7 @@ function listenWithTls(network: TlsNetwork, address: string): Promise<() => void
   });
 }
 
-async function findSourceAddress(address: string): Promise<string> {
+async function findSourceAddress({ connectedAddresses: [address = ''] }: Client): Promise<string> {
   const socket = net.connect(parseAddress(address));
   await once(socket, 'connect');
   const host = socket.localAddress ?? '';

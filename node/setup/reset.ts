@@ -119,8 +119,9 @@ async function fetchState(config: NodeConfig): Promise<NodeState> {
   return (await cluster.admin('status', {})).value as NodeState;
 }
 
+/** A member can have moved since `peers` was written, so its recorded address counts too. */
 function listOtherAddresses({ peers }: NodeConfig, { members, addresses }: Identity): string[] {
-  return Object.keys(members).flatMap((other) => peers.get(other) ?? addresses[other] ?? []);
+  return Object.keys(members).flatMap((other) => [addresses[other] ?? [], peers.get(other) ?? []].flat());
 }
 
 function connectTo(config: NodeConfig, nodes: string[], timeout_ms: number): Promise<Cluster> {

@@ -124,6 +124,11 @@ export class Client implements Cluster {
     return this.#connection.links.members;
   }
 
+  /** The addresses at which this client reaches the cluster now. Behind a proxy, they are not those of the members. */
+  get connectedAddresses(): string[] {
+    return this.#connection.links.all.filter(({ isUp }) => isUp).map(({ dialRoute }) => dialRoute.address);
+  }
+
   get groups(): readonly string[] {
     return allGroupNames(this.#connection.links.shards);
   }

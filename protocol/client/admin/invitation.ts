@@ -41,8 +41,9 @@ export async function createInvitation(
   const secret = generateSecret(`join-${Math.max(0, ...usedNumbers) + 1}`, clusterTrust);
   const user = { name: secret.user, secrets: 0, hash: hashSecret(secret.text), ttl_ms: INVITATION_TTL_MS };
   await cluster.command('user.set', SET_USER_PARAMS.toTuple({ ...user, rights: [['join', '', '']] }));
-  const connectedAddresses = cluster.members.filter(({ connected }) => connected).map(({ address }) => address);
-  return { nodes: connectedAddresses.slice(0, 1), secret };
+  // Any member can be down or removed before the invitation is used. Setup of release 0.9.0 needs the first one up.
+  const members = [...cluster.members].sort((a, b) => Number(b.connected) - Number(a.connected));
+  return { nodes: members.map(({ address }) => address), secret };
 }
 
 export function formatJoinInstructions(invitation: string): string {

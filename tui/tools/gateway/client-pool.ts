@@ -17,6 +17,8 @@ const LOGIN_TIMEOUT_MS = 5000;
 const PROBE_TIMEOUT_MS = 2000;
 const PROBE_CACHE_MS = 1000;
 
+type PoolOptions = ConnectOptions & { readonly nodes: readonly string[] };
+
 export interface PooledClient {
   /** The hash of the client's secret, or '' in a cluster without users. */
   readonly hash: string;
@@ -31,13 +33,15 @@ export interface PooledClient {
 
 export class ClientPool {
   readonly hasUsers: boolean;
-  readonly #options: ConnectOptions;
+  readonly #options: PoolOptions;
   readonly #log: (message: string) => void;
   readonly #clientByHash = new Map<string, PooledClient>();
   readonly #loginByHash = new Map<string, Promise<PooledClient>>();
+  /** The members that the client last removed from the pool knew. They outlast the last user's revocation. */
+  #lastMembers: readonly string[] = [];
   #probe: Promise<unknown> | undefined;
 
-  constructor(options: ConnectOptions, hasUsers: boolean, log: (message: string) => void) {
+  constructor(options: PoolOptions, hasUsers: boolean, log: (message: string) => void) {
     this.#options = options;
     this.hasUsers = hasUsers;
     this.#log = log;
@@ -79,13 +83,24 @@ export class ClientPool {
       if (!isRefusal(error, 'LOGIN_FAILED') && !isRefusal(error, 'CLOSED')) throw error;
     }
     // Without a valid secret, the gateway can only check that a node responds.
-    return await detectUsers({ ...this.#options, ...options });
+    return await detectUsers({ ...this.#currentOptions(), ...options });
+  }
+
+  /**
+   * The cluster can have left the configured addresses, and only a client that has logged in learns of new members.
+   * Addresses that work are used alone, because a dead one delays the refusal of a wrong secret until the timeout.
+   */
+  #currentOptions(): ConnectOptions {
+    const clients = [...this.#clientByHash.values()].map(({ cluster }) => cluster);
+    const working = clients.flatMap((cluster) => cluster.connectedAddresses);
+    const known = () => [...this.#options.nodes, ...this.#lastMembers, ...clients.flatMap(listMemberAddresses)];
+    return { ...this.#options, nodes: [...new Set(working.length > 0 ? working : known())] };
   }
 
   async #logIn(secret: string, hash: string): Promise<PooledClient> {
     // With `env`, the client starts no keepalive thread, which would cost megabytes per secret.
     const env = { ...realEnv(), ...(secret && { network: new SecretNetwork(secret) }) };
-    const cluster = (await connect({ ...withLoginTimeout(this.#options), env }).catch((error: Error) => {
+    const cluster = (await connect({ ...withLoginTimeout(this.#currentOptions()), env }).catch((error: Error) => {
       throw error instanceof ConcordError && isForeignSecret(error.details)
         ? unauthorized('the secret is not valid for this cluster')
         : error;
@@ -123,9 +138,15 @@ export class ClientPool {
 
   #remove(hash: string): void {
     const client = this.#clientByHash.get(hash);
+    // Without a secret, nothing would keep a new client from another cluster at a former member's address.
+    if (client !== undefined && this.hasUsers) this.#lastMembers = listMemberAddresses(client.cluster);
     void client?.cluster.close();
     this.#clientByHash.delete(hash);
   }
+}
+
+function listMemberAddresses({ members }: Client): string[] {
+  return members.map(({ address }) => address);
 }
 
 /** While a node is down, the library reports the refusal of the other nodes only at its timeout. */
