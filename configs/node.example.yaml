@@ -39,7 +39,7 @@ cert: /etc/concord/cert.pem
 key: /etc/concord/key.pem
 # File with the CA certificates that are trusted to sign the certificates of other nodes (PEM).
 ca: /etc/concord/ca.pem
-# DNS name that node certificates must be valid for; if unset, the first DNS name in this node's certificate.
+# DNS name that node certificates must be valid for; if unset, the name that the node has stored, at first that of its cluster or the first in its certificate.
 #tls_name:
 # Listen on a non-loopback address without a certificate: traffic is unencrypted, and every client has full access.
 #insecure: false

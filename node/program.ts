@@ -8,9 +8,17 @@ import { lockDirectory } from '../protocol/platform/directory-lock.js';
 import { probePort } from '../protocol/platform/probe-port.js';
 import { realEnv } from '../protocol/platform/real-env.js';
 import type { NodeState } from '../protocol/schema/node-state.js';
-import type { Credentials } from '../protocol/tls/credentials.js';
+import { readStoredTlsName } from '../protocol/tls/certificate-files.js';
+import { describeExpiring } from '../protocol/tls/chain.js';
+import { type Credentials, extractCertificates, listDnsNames } from '../protocol/tls/credentials.js';
 import { DEFAULT_CACHE_SETTINGS } from './cache/node-cache.js';
-import { formatConfig, type ResolvedConfig, readHostEnvironment, resolveConfig } from './config/config.js';
+import {
+  formatConfig,
+  type NodeConfig,
+  type ResolvedConfig,
+  readHostEnvironment,
+  resolveConfig,
+} from './config/config.js';
 import { exitCodeOf, NODE_EXIT, TransientConfigError } from './config/exit-codes.js';
 import { createFaultyEnvironment } from './faults/injection.js';
 import { type NodeLog, openNodeLog } from './monitoring/log.js';
@@ -160,11 +168,17 @@ async function main(args: readonly string[]): Promise<void> {
     const network = new (await import('../protocol/tls/network.js')).TlsNetwork(credentials);
     const certificate = new CertificateReloader(config, network, {
       onChanged(renewed, previous) {
-        log.event('certificate renewed', { name: renewed.name, ends: formatExpiryDate(renewed) });
+        const { name, expiring_ca } = renewed;
+        log.event('certificate renewed', {
+          name,
+          ends: formatExpiryDate(renewed),
+          ...(expiring_ca && { expiring_ca }),
+        });
         const lockout = describeLockout(renewed, previous, node?.node?.groups.users.all() ?? []);
         if (lockout !== null) log.event('certificate locks users out', lockout);
       },
       onInvalid: (error) => log.event('certificate not taken', { error: error.message }),
+      onNameNotStored: (error) => log.event('certificate name not stored', { error: error.message }),
     });
     process.on('SIGHUP', () => void certificate.reload());
     return { network, certificate };
@@ -182,7 +196,7 @@ async function main(args: readonly string[]): Promise<void> {
         printError(`concord-node ${config.id}: cannot serve /metrics, /healthz and /readyz yet: ${error.message}`);
       });
     }
-    const tls = credentials && (await setUpTls(credentials));
+    const tls = credentials && (await setUpTls(await withClusterTlsName(config, credentials)));
     let env = createRealEnvironment(tls);
     if (config.rejoin) {
       config = await (await import('./startup/rejoin.js')).resolveRejoin(env, config);
@@ -202,6 +216,7 @@ async function main(args: readonly string[]): Promise<void> {
       event: (event, fields) => {
         log.event(event, fields);
         addresses.onEvent(event);
+        if (event === 'member') void tls?.certificate.storeName();
         if (event === 'member')
           membership = {
             node: config.id,
@@ -263,8 +278,18 @@ function readState(runner: NodeRunner | null): NodeState | undefined {
   }
 }
 
+/** The order of a certificate's names means nothing, so a node that has to choose one follows its cluster. */
+async function withClusterTlsName(config: NodeConfig, credentials: Credentials): Promise<Credentials> {
+  const names = extractCertificates(credentials.cert).slice(0, 1).flatMap(listDnsNames);
+  if (names.length < 2 || config.tls_name !== '' || readStoredTlsName(config.data) !== '') return credentials;
+  const name = await (await import('./startup/tls-name.js')).askForTlsName(config, credentials, names);
+  return name === '' ? credentials : ((await readCertificates({ ...config, tls_name: name })) ?? credentials);
+}
+
 function describeCertificate(credentials: Credentials): string {
-  return `\nThe certificate is valid for ${credentials.name}, as server and client, and expires on ${formatExpiryDate(credentials)}.\n`;
+  const { name, expiring_ca } = credentials;
+  const subject = expiring_ca && `${describeExpiring(expiring_ca)} `;
+  return `\nThe certificate is valid for ${name}, as server and client, and ${subject}expires on ${formatExpiryDate(credentials)}.\n`;
 }
 
 function formatExpiryDate({ expires_at }: Credentials): string {

@@ -54,6 +54,8 @@ export interface ActiveCertificate {
   readonly name: string;
   /** When the certificate expires, in ms since 1970. */
   readonly expires_at: number;
+  /** The subject of the CA certificate that expires then, or '' if only the node's own certificate does. */
+  readonly expiring_ca: string;
   /** The PEM files that another node needs to join the cluster. */
   readonly files: PemFiles;
   readonly authorities: NodeAuthorities;

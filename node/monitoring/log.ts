@@ -29,6 +29,7 @@ const ERROR_EVENTS: ReadonlySet<NodeEvent> = new Set(['replica stopped', 'replic
 const WARNING_EVENTS: ReadonlySet<NodeEvent> = new Set([
   'backup aborted',
   'certificate locks users out',
+  'certificate name not stored',
   'certificate not taken',
   'connection limit reached',
   'damaged',

@@ -52,7 +52,9 @@ export function createNodeMetrics(sources: MetricSources): MetricsRegistry {
   if (process !== undefined)
     addProcessMetrics(metrics, process, sources.options.data, () => sources.diskWatchdog.oldestSync_ms > DISK_BUSY_MS);
   if (certificate !== undefined)
-    metrics.add('certificate_end_time_seconds', {}, () => Math.floor(certificate.expires_at / 1000));
+    metrics.addDynamic('certificate_end_time_seconds', () => [
+      [{ expiring_ca: certificate.expiring_ca }, Math.floor(certificate.expires_at / 1000)],
+    ]);
   metrics.addHistogram('turn_seconds', {}, sources.loop.iterationDurations);
   addRequestMetrics(metrics, sources);
   metrics.addWithLimit('subscriptions', {}, LIMITS.node_subscriptions_max, () => sources.subscriptions.size);

@@ -97,6 +97,7 @@ export function buildNodeState(sources: StatusSources): NodeState {
   const members = sources.redirects.members();
   const now = sources.now();
   const expiresAt = env.certificate?.expires_at ?? Number.POSITIVE_INFINITY;
+  const isExpiring = expiresAt - env.wall() < CERTIFICATE_WARNING_MS;
   const states: Record<string, GroupState> = {};
   const histories: Record<string, ReplicaHistory> = {};
   const ledReplicas: Replica[] = [];
@@ -182,7 +183,8 @@ export function buildNodeState(sources: StatusSources): NodeState {
     erasure_delay: sources.files.eraser.delay,
     served: groups.commandCounts.applicationTotal + groups.readCounts.applicationTotal + cache.servedCount,
     clocks: network.members.clocks.findWrongClocks(network.members.allIds()),
-    certificate_ends: expiresAt - env.wall() < CERTIFICATE_WARNING_MS ? expiresAt : null,
+    certificate_ends: isExpiring ? expiresAt : null,
+    expiring_ca: isExpiring ? (env.certificate?.expiring_ca ?? '') : '',
     near_limits: findLimitWarnings(groups),
     connection_warnings: findConnectionWarnings(options.id, network.slots),
     slowest: slowestCommands(groups),

@@ -13,8 +13,8 @@ const PEM_LENGTH_MAX = 200_000;
 const pemField = text(PEM_LENGTH_MAX);
 
 /**
- * `{}` returns the PEM files, and `{cert, key, ca}` replaces them. `{status: true}` returns the node's CAs, and why it
- * rejected the files on disk, if it did.
+ * `{}` returns the PEM files, and `{cert, key, ca}` replaces them. `{status: true}` returns the node's CAs, the name
+ * that it expects, and why it rejected the files on disk, if it did.
  * @throws FieldError, ConcordError
  */
 export function handleCertificateRequest(
@@ -28,7 +28,7 @@ export function handleCertificateRequest(
     return;
   }
   if (argument['status'] === true) {
-    done(null, { ...certificate.authorities, refusal: certificate.rejectionReason });
+    done(null, { ...certificate.authorities, tls_name: certificate.name, refusal: certificate.rejectionReason });
     return;
   }
   const { cert, key, ca } = argument;

@@ -1,10 +1,11 @@
 /** Writes the data directory, the certificate and the settings of a planned node. A failure leaves nothing behind. */
 
-import { accessSync, constants, existsSync, mkdirSync, statSync } from 'node:fs';
-import { dirname, resolve } from 'node:path';
+import { accessSync, constants, existsSync, mkdirSync, rmSync, statSync } from 'node:fs';
+import { dirname, join, resolve } from 'node:path';
 import { NODE_CONFIG_FILE } from '../../protocol/config/settings.js';
 import { syncDirectoryIfSupported } from '../../protocol/platform/durable-directory.js';
 import { describeSystemError } from '../../protocol/platform/system-error.js';
+import { TLS_NAME_FILE } from '../../protocol/tls/certificate-files.js';
 import type { NodeConfig } from '../config/config.js';
 import { clusterName } from '../network/bootstrap.js';
 import { fromCallback } from '../startup/join.js';
@@ -50,6 +51,8 @@ export async function install({ config, settings, certificate }: SetupPlan, from
     if (record.createsUser) createServiceUser();
     const owner = requireUser(user);
     chownNodeFiles(data, owner);
+    // A resumed node gets a new certificate, which need not have the name of its former one.
+    rmSync(join(data, TLS_NAME_FILE), { force: true });
     writeNodeFiles(certificate, settings, owner);
   } catch (error) {
     await undoSetup(record);

@@ -5,11 +5,16 @@
  */
 import { randomBytes } from 'node:crypto';
 import { access, constants, open, readFile, rename, rm, stat } from 'node:fs/promises';
-import { dirname } from 'node:path';
+import { dirname, join } from 'node:path';
 import { ConcordError } from '../../protocol/errors.js';
 import { describeSystemError } from '../../protocol/platform/system-error.js';
 import { describeAuthorities, joinNames, type NodeAuthorities } from '../../protocol/tls/authorities.js';
-import { type CertificatePaths, readCredentials } from '../../protocol/tls/certificate-files.js';
+import {
+  type CertificatePaths,
+  readCredentials,
+  readStoredTlsName,
+  TLS_NAME_FILE,
+} from '../../protocol/tls/certificate-files.js';
 import { validFromMs, validToMs } from '../../protocol/tls/chain.js';
 import {
   CertificateTimeError,
@@ -37,6 +42,8 @@ export interface CertificateHandlers {
   onChanged(credentials: Credentials, previous: Credentials): void;
   /** The files are unusable, so the previous certificate stays in use. Called once for each cause. */
   onInvalid(error: Error): void;
+  /** The cluster's name could not be written to the data directory. Every reload retries. */
+  onNameNotStored(error: Error): void;
 }
 
 /** Reads and validates the certificate files. Returns null if none are configured. @throws ConcordError BAD_CONFIG */
@@ -74,6 +81,7 @@ export class CertificateReloader implements ActiveCertificate {
   #reloadError: string | null = null;
   /** When the current files must be validated again even if unchanged, in ms since 1970. */
   #revalidate_at: number;
+  #isNamePending = false;
   readonly #previousRoots = new Set<string>();
   #timer: NodeJS.Timeout | undefined;
   /** Serializes certificate reloads and replacements, so that an older result never overwrites a newer one. */
@@ -96,6 +104,10 @@ export class CertificateReloader implements ActiveCertificate {
     return this.#network.expires_at;
   }
 
+  get expiring_ca(): string {
+    return this.#network.credentials.expiring_ca;
+  }
+
   get files(): PemFiles {
     return this.#network.files;
   }
@@ -113,6 +125,26 @@ export class CertificateReloader implements ActiveCertificate {
     return this.#enqueue(() => this.#reloadNow());
   }
 
+  /** Stores the name for later starts. Called only for a member, so that a wrong first certificate can be replaced. */
+  storeName(): Promise<void> {
+    return this.#enqueue(() => this.#storeNameNow());
+  }
+
+  async #storeNameNow(): Promise<void> {
+    const { data } = this.#paths;
+    try {
+      if (readStoredTlsName(data) !== this.name) {
+        await replaceFileAtomically(join(data, TLS_NAME_FILE), `${this.name}\n`, 0o644);
+        await fromCallback<void>((done) => realFileSystem.syncDirectory(data, done));
+      }
+      this.#isNamePending = false;
+    } catch (error) {
+      // A full disk must not keep a node from running.
+      if (!this.#isNamePending) this.#handlers.onNameNotStored(error as Error);
+      this.#isNamePending = true;
+    }
+  }
+
   #enqueue(task: () => Promise<void>): Promise<void> {
     const result = this.#taskQueue.then(task);
     this.#taskQueue = result.catch(() => {});
@@ -120,6 +152,7 @@ export class CertificateReloader implements ActiveCertificate {
   }
 
   async #reloadNow(): Promise<void> {
+    if (this.#isNamePending) await this.#storeNameNow();
     const now = Date.now();
     let next_at = this.#revalidate_at;
     try {
@@ -127,7 +160,7 @@ export class CertificateReloader implements ActiveCertificate {
       const previous = this.#network.credentials;
       const isChanged = PEM_FILE_NAMES.some((name) => pemFiles[name] !== previous[name]);
       if (isChanged || now >= this.#revalidate_at) {
-        const credentials = parseCredentials(pemFiles, this.#paths.tls_name, now);
+        const credentials = parseCredentials(pemFiles, this.name, now);
         next_at = nextValidityChange(pemFiles, now);
         this.#network.setCredentials(await validateCredentials(credentials));
         this.#revalidate_at = next_at;
@@ -185,7 +218,7 @@ export class CertificateReloader implements ActiveCertificate {
     const directories = new Set<string>();
     for (const name of PEM_FILE_NAMES) {
       if (files[name] === (await readFile(this.#paths[name], 'utf8'))) continue;
-      await replaceFileAtomically(this.#paths[name], files[name]);
+      await replaceFileAtomically(this.#paths[name], files[name], (await stat(this.#paths[name])).mode);
       directories.add(dirname(this.#paths[name]));
     }
     for (const directory of directories)
@@ -202,8 +235,7 @@ export class CertificateReloader implements ActiveCertificate {
   }
 }
 
-async function replaceFileAtomically(path: string, text: string): Promise<void> {
-  const { mode } = await stat(path);
+async function replaceFileAtomically(path: string, text: string, mode: number): Promise<void> {
   const temporary = `${path}.${randomBytes(4).toString('hex')}`;
   try {
     const file = await open(temporary, 'wx', mode);

@@ -17,7 +17,7 @@ import { type IdentityOptions, type LoadedIdentity, loadIdentity, persistIdentit
 const JOIN_TIMEOUT_MS = 60_000;
 const JOIN_RETRY_MS = 100;
 /** Timeout for reaching a member. It is long because the members may be starting together with the joining node. */
-const CONNECT_TIMEOUT_MS = 20_000;
+export const CONNECT_TIMEOUT_MS = 20_000;
 
 export interface JoinOptions extends IdentityOptions {
   /** The joining node's listen address. Peers connect to it unless `advertise` is set. */

@@ -6,6 +6,7 @@ export type NodeEvent =
   | 'backup aborted'
   | 'backup restored'
   | 'certificate locks users out'
+  | 'certificate name not stored'
   | 'certificate not taken'
   | 'certificate renewed'
   | 'compacted'

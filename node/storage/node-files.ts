@@ -3,6 +3,7 @@
  * files, so `setup`, `reset` and a restore touch only these. A name that is missing here survives a reset, and then
  * makes `setup` refuse the directory.
  */
+import { TLS_NAME_FILE } from '../../protocol/tls/certificate-files.js';
 
 /** The directories that hold the node's replicas: the state store, the file chunks and the Raft log. */
 export const REPLICA_DIRECTORIES = ['base', 'files', 'log'] as const;
@@ -29,6 +30,8 @@ const NODE_FILES: Readonly<Record<NodeFileKind, readonly string[]>> = {
     IDENTITY_FILE,
     `${IDENTITY_FILE}.tmp`,
     `${IDENTITY_FILE}.deleted`,
+    TLS_NAME_FILE,
+    `${TLS_NAME_FILE}.*`,
     DISK_PROBE_FILE,
     SECOND_CLUSTER_FILE,
     ORIGIN_FILE,

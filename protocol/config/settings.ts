@@ -119,7 +119,7 @@ export const SETTINGS = {
     default: '',
     part: 'security and connections',
     meaning:
-      "DNS name that node certificates must be valid for; if unset, the first DNS name in this node's certificate",
+      'DNS name that node certificates must be valid for; if unset, the name that the node has stored, at first that of its cluster or the first in its certificate',
   },
   insecure: {
     kind: 'yes',

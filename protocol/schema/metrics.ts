@@ -19,7 +19,11 @@ export const METRICS = {
   up: gauge('', [], '1 if the node responds. The CLI reports 0 for a node that does not respond.'),
   uptime_seconds: gauge('seconds', [], 'Time since the node started.'),
   version_info: gauge('', ['version'], 'Always 1. The label is the version of Concord that the node runs.'),
-  certificate_end_time_seconds: gauge('seconds', [], "Expiry time of the node's TLS certificate, as a Unix timestamp."),
+  certificate_end_time_seconds: gauge(
+    'seconds',
+    ['expiring_ca'],
+    "Expiry time of the node's TLS certificate chain, as a Unix timestamp. The label is the subject of the CA certificate that expires then, or empty if only the node's own certificate does.",
+  ),
   start_time_seconds: gauge('seconds', [], "Start time of the node's process, as a Unix timestamp."),
   cpu_seconds_total: counter('seconds', ['mode'], "CPU time used by the node's process, by mode: user or system."),
   resident_memory_bytes: gauge('bytes', [], "Resident memory (RSS) of the node's process."),

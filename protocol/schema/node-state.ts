@@ -683,6 +683,8 @@ export interface NodeState {
   readonly clocks?: ClockSkew | null;
   /** When the node's certificate expires, in Unix ms, if within a week; otherwise null. Absent in older releases. */
   readonly certificate_ends?: number | null;
+  /** The subject of the CA certificate that expires at `certificate_ends`, if one does; otherwise ''. Absent up to 0.9.0. */
+  readonly expiring_ca?: string;
   /** Up to 16 nearly reached limits of the Raft groups that the node leads, fullest first. Absent up to 0.4.0. */
   readonly near_limits?: readonly LimitWarning[];
   /** The node's nearly reached connection limits, which do not fail `health`. Absent up to 0.8.0. */

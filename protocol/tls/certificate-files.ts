@@ -7,14 +7,30 @@ import { decodePem, type PemSettingName } from './pem.js';
 type PemPaths = PemFiles;
 
 export interface CertificatePaths extends PemPaths {
-  /** The DNS name in the certificate to use, or '' for the first name. */
+  /** The DNS name in the certificate to use, or '' for the stored name. */
   readonly tls_name: string;
+  /** The node's data directory, or '' if it is unknown. */
+  readonly data: string;
+}
+
+/** The file in a data directory with the name that the node expects. A renewal can reorder a certificate's names. */
+export const TLS_NAME_FILE = 'tls-name';
+
+/** Returns '' if no name is stored, or if this user may read the node's key but not its data. */
+export function readStoredTlsName(data: string): string {
+  try {
+    return data === '' ? '' : readFileSync(join(data, TLS_NAME_FILE), 'utf8').trim();
+  } catch (error) {
+    if (['ENOENT', 'ENOTDIR', 'EACCES'].includes((error as NodeJS.ErrnoException).code ?? '')) return '';
+    throw error;
+  }
 }
 
 /** @throws Error if a file cannot be read, or if the files do not match each other */
 export function readCredentials(paths: CertificatePaths): Credentials {
   const read = (name: PemSettingName) => decodePem(name, readFileSync(paths[name]));
-  return parseCredentials({ cert: read('cert'), key: read('key'), ca: read('ca') }, paths.tls_name);
+  const files = { cert: read('cert'), key: read('key'), ca: read('ca') };
+  return parseCredentials(files, paths.tls_name || readStoredTlsName(paths.data));
 }
 
 export function pemPathsIn(directory: string): PemPaths {

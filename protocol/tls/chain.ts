@@ -71,13 +71,23 @@ function isSameAuthority(cert: X509Certificate, other: X509Certificate): boolean
   return cert.subject === other.subject && cert.publicKey.equals(other.publicKey);
 }
 
-export interface CertificateChain {
+export interface ChainExpiry {
+  /** When the last path to a trust anchor expires, in Unix ms. */
+  readonly expires_at: number;
+  /** The subject of the CA certificate that expires then, or '' if only the leaf does. */
+  readonly expiring_ca: string;
+}
+
+/** Names the certificate that `expiring_ca` refers to, for a message. */
+export function describeExpiring(expiring_ca = ''): string {
+  return expiring_ca === '' ? 'the certificate' : `the CA certificate "${expiring_ca}"`;
+}
+
+export interface CertificateChain extends ChainExpiry {
   /** The certificates to send, the leaf first. Includes the root, for clients that know only its key. */
   readonly certificates: readonly X509Certificate[];
   /** The trust anchor that new secrets identify. */
   readonly anchor: X509Certificate;
-  /** When the last path to a trust anchor expires, in Unix ms. */
-  readonly expires_at: number;
 }
 
 /** Prefers certificates that are valid at `now`, but does not require them. @throws Error if there is no chain */
@@ -112,7 +122,13 @@ export function buildChain(
     );
   const anchor = best.at(-1) ?? leaf;
   const certificates = longest.some((cert) => isSameAuthority(cert, anchor)) ? longest : best;
-  return { certificates, anchor, expires_at: Math.max(...usable.map(expiryOf)) };
+  const expires_at = Math.max(...usable.map(expiryOf));
+  // A CA that expires together with the leaf is named, because a new leaf from it would last no longer.
+  const expiringCas = usable
+    .filter((path) => expiryOf(path) === expires_at)
+    .map((path) => path.slice(1).findLast((cert) => validToMs(cert) === expires_at));
+  const expiringCa = expiringCas.includes(undefined) ? undefined : expiringCas[0];
+  return { certificates, anchor, expires_at, expiring_ca: expiringCa === undefined ? '' : subjectOf(expiringCa) };
 }
 
 /** Breaks the tie between copies of a CA certificate that all outlast the leaf. */

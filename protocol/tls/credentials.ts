@@ -1,6 +1,6 @@
 /** Checks that a certificate, its private key and its CA certificates match. Works on PEM text and reads no files. */
 import { createPrivateKey, type KeyObject, type X509Certificate } from 'node:crypto';
-import { buildChain, keyIdOf } from './chain.js';
+import { buildChain, type ChainExpiry, keyIdOf } from './chain.js';
 import { extractCertificates, hasEncryptedKey, parseCertificates } from './pem.js';
 
 export { extractCertificates, keyIdOf };
@@ -14,7 +14,7 @@ export interface PemFiles {
 }
 
 /** A certificate, private key and CA certificates that have been checked to match. */
-export interface Credentials extends PemFiles {
+export interface Credentials extends PemFiles, ChainExpiry {
   /** The cluster's DNS name in the certificate. Clients check this name, whatever the node's address. */
   readonly name: string;
   /** The certificates from `cert` to its root. The root is sent too, for clients that know only its key. */
@@ -24,8 +24,6 @@ export interface Credentials extends PemFiles {
   readonly rootId: Buffer;
   /** The IDs of all keys in `chain`, in chain order. A secret for any of these keys works. */
   readonly authorities: readonly Buffer[];
-  /** The earliest expiry time in the chain, in Unix ms. */
-  readonly expires_at: number;
 }
 
 /** The files fail a check whose result depends on this machine's clock or load. */
@@ -55,11 +53,13 @@ export function parseCredentials(files: PemFiles, name = '', now = Date.now()): 
   const [leaf, ...intermediates] = parseCertificates('cert', files.cert);
   const authorities = parseCertificates('ca', files.ca);
   const privateKey = requirePrivateKey(leaf, intermediates, files.key);
-  const dnsName = name || firstDnsName(leaf);
+  const dnsName = name || (listDnsNames(leaf)[0] ?? '');
   if (dnsName === '')
     throw new Error("cert has no DNS name: have it issued with the cluster's name as a subject alternative name");
   if (!isIssuedFor(leaf, dnsName))
-    throw new Error(`cert is not valid for ${dnsName}: it was issued for ${leaf.subjectAltName ?? 'no name'}`);
+    throw new Error(
+      `cert is not valid for ${dnsName}: it was issued for ${leaf.subjectAltName ?? 'no name'}; nodes and secrets expect that name, so have the certificate issued for it, or change the cluster's name with the setting tls_name`,
+    );
   // A node is both a TLS server and a TLS client of other nodes.
   const purposes: readonly string[] | undefined = leaf.keyUsage;
   for (const [purpose, role] of [
@@ -70,7 +70,7 @@ export function parseCredentials(files: PemFiles, name = '', now = Date.now()): 
       throw new Error(
         `cert is not valid for ${role}: have it issued with the extended key usages serverAuth and clientAuth`,
       );
-  const { certificates, anchor, expires_at } = buildChain(leaf, intermediates, authorities, now);
+  const { certificates, anchor, ...expiry } = buildChain(leaf, intermediates, authorities, now);
   return {
     ...files,
     name: dnsName,
@@ -78,7 +78,7 @@ export function parseCredentials(files: PemFiles, name = '', now = Date.now()): 
     privateKey,
     rootId: keyIdOf(anchor),
     authorities: certificates.map(keyIdOf),
-    expires_at,
+    ...expiry,
   };
 }
 
@@ -113,6 +113,7 @@ function matchesKey(certificate: X509Certificate, key: KeyObject): boolean {
   }
 }
 
-function firstDnsName({ subjectAltName }: X509Certificate): string {
-  return /(?:^|, )DNS:([^",*]+)(?:,|$)/.exec(subjectAltName ?? '')?.[1] ?? '';
+/** The certificate's DNS names in their order, without wildcards. */
+export function listDnsNames({ subjectAltName = '' }: X509Certificate): string[] {
+  return subjectAltName.match(/(?<=(?:^|, )DNS:)[^",*]+(?=,|$)/g) ?? [];
 }

@@ -17,6 +17,8 @@ export interface CertificateOptions {
   readonly notAfter_days?: number;
   /** The extended key usages, separated by commas, such as `serverAuth,clientAuth`. */
   readonly purposes?: string;
+  /** The DNS names of a node's certificate, in order. Default: its common name. */
+  readonly dnsNames?: readonly string[];
   readonly usage?: keyof typeof KEY_USAGE_BITS;
   /** A name constraint: the only permitted DNS domain. */
   readonly permittedDomain?: string;
@@ -74,6 +76,7 @@ export class TestCertificateAuthority {
       usage = 'digitalSignature',
       permittedDomain,
       digest = 'sha256',
+      dnsNames = [name],
     } = options;
     const algorithm = der(DER_SEQUENCE, derObjectId(SIGNATURE_ALGORITHM_OIDS[digest]));
     const ids = purposes
@@ -85,7 +88,7 @@ export class TestCertificateAuthority {
       encodeExtension('551d0e', der(0x04, keyIdOf(keys))),
       encodeExtension('551d23', der(DER_SEQUENCE, der(0x80, keyIdOf(this.keys)))),
       ...(ids === undefined ? [] : [encodeExtension('551d25', der(DER_SEQUENCE, ...ids))]),
-      ...(isCa ? [] : [encodeExtension('551d11', der(DER_SEQUENCE, derString(0x82, name)))]),
+      ...(isCa ? [] : [encodeExtension('551d11', der(DER_SEQUENCE, ...dnsNames.map((dns) => derString(0x82, dns))))]),
       ...(permittedDomain === undefined
         ? []
         : [

@@ -1,4 +1,5 @@
 /** The `concord doctor` subcommand: checks a cluster, and this machine if any of the cluster's nodes run here. */
+
 import { existsSync } from 'node:fs';
 import { NODE_CONFIG_FILE } from '../../protocol/config/settings.js';
 import { ConcordError } from '../../protocol/errors.js';
@@ -6,6 +7,7 @@ import { fetchMetrics } from '../commands/definitions/cluster/metric-table.js';
 import { cliHint } from '../commands/runtime/error-hints.js';
 import type { GlobalOptions } from '../config/global-options.js';
 import { clusterAddresses, findOwnNode, isReadable } from '../config/own-node.js';
+import type { ClusterHandle } from '../connection/cluster-handle.js';
 import { CommandCall } from '../connection/command-call.js';
 import { fetchAuthorityStatus } from '../health/certificate-authorities.js';
 import type { ClusterStatus } from '../health/cluster-status.js';
@@ -125,8 +127,10 @@ const CLUSTER_NOT_CHECKED: ClusterCheck = {
 };
 
 async function checkCluster(options: GlobalOptions, ownProcess: OwnNodeProcess | null = null): Promise<ClusterCheck> {
-  const handle = createClusterHandle(options);
+  let handle: ClusterHandle | undefined;
   try {
+    // Unusable certificate files are a finding, and must not hide the other checks.
+    handle = createClusterHandle(options);
     const call = new CommandCall(
       { node: null, line: 'doctor', flags: {} },
       handle.context,
@@ -167,7 +171,7 @@ async function checkCluster(options: GlobalOptions, ownProcess: OwnNodeProcess |
         : errorFinding(message, cliHint(thrown, options.place));
     return { findings: [finding], runningPids: new Map() };
   } finally {
-    await handle.close();
+    await handle?.close();
   }
 }
 

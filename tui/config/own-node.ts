@@ -90,7 +90,13 @@ export function readOwnNode(file: string, variables: NodeEnvVariables = process.
     httpAddress: text('http'),
     dataDirectory: path('data'),
     logFile: text('log_file') === 'stdout' ? '' : path('log_file'),
-    certificatePaths: { cert: path('cert'), key: path('key'), ca: path('ca'), tls_name: text('tls_name') },
+    certificatePaths: {
+      cert: path('cert'),
+      key: path('key'),
+      ca: path('ca'),
+      tls_name: text('tls_name'),
+      data: path('data'),
+    },
     resourceLimits: {
       ...fitMemorySettings(
         { memory_budget: explicit('memory_budget'), cache_bytes: explicit('cache_bytes') },

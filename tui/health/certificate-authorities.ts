@@ -18,6 +18,8 @@ const NODE_TIMEOUT_MS = 2000;
 
 export interface NodeCertificateStatus extends NodeAuthorities {
   readonly id: string;
+  /** The DNS name that the node expects in certificates. Absent up to 0.9.0. */
+  readonly tls_name?: string;
   /** Why the node rejects the certificate files on its disk, or null. */
   readonly refusal: string | null;
 }

@@ -2,6 +2,7 @@
 
 import { diskFailureOf, isUp, replicasOf } from '../../protocol/schema/cluster-reports.js';
 import { computeQuorumMargins } from '../../protocol/schema/failure-tolerance.js';
+import { describeExpiring } from '../../protocol/tls/chain.js';
 import { formatAge, formatDuration } from '../format/format.js';
 import { advice, DEFAULT_PLACE, suggest, type Text } from '../syntax/advice.js';
 import { formatNames } from '../syntax/names.js';
@@ -89,13 +90,19 @@ function certificateProblems({ members }: ClusterStatus): HealthProblem[] {
   return members.flatMap(({ id, state }) => {
     const expiresAt = state?.certificate_ends;
     if (typeof expiresAt !== 'number') return [];
-    const description = `the certificate of ${id} expires on ${new Date(expiresAt).toISOString().slice(0, 10)}: renew it`;
-    return [{ description, remedy: CERT_RENEWAL_ADVICE }];
+    const description = `${describeExpiring(state?.expiring_ca)} of ${id} expires on ${new Date(expiresAt).toISOString().slice(0, 10)}: renew it`;
+    return [{ description, remedy: renewalAdviceFor(state?.expiring_ca) }];
   });
 }
 
 export const CERT_RENEWAL_ADVICE =
   'replace the files in the `cert` and `key` settings with renewed ones: nodes reload them every minute';
+
+export function renewalAdviceFor(expiring_ca = ''): string {
+  return expiring_ca === ''
+    ? CERT_RENEWAL_ADVICE
+    : 'replace that CA certificate in the file of the `cert` or `ca` setting, because a new node certificate alone does not help. If its key changes, see "Renewing a certificate" in the manual';
+}
 
 function nodeProblems(status: ClusterStatus, member: MemberStatus): HealthProblem[] {
   const { id, state } = member;

@@ -14,7 +14,8 @@ const QUEUE_COUNT = 16;
 
 const [count = '0', largeRounds = '', address = '', cert, key = '', ca = ''] = process.argv.slice(2);
 const env = realEnv();
-const network = cert === undefined ? env.network : new TlsNetwork(readCredentials({ cert, key, ca, tls_name: '' }));
+const network =
+  cert === undefined ? env.network : new TlsNetwork(readCredentials({ cert, key, ca, tls_name: '', data: '' }));
 const cluster = await connect({ nodes: [address], env: { ...env, network }, timeout_ms: 60_000 });
 const rounds = Array.from({ length: Number(count) }, (_, round) => round);
 const queues = Array.from({ length: QUEUE_COUNT }, (_, index) => cluster.queue<number>(`stored${index}`));

@@ -4,6 +4,7 @@ import { diskFailureOf, fileSafetyOf } from '../../../protocol/schema/cluster-re
 import { computeTolerance, type FailureTolerance } from '../../../protocol/schema/failure-tolerance.js';
 import type { FileSafety } from '../../../protocol/schema/file-safety.js';
 import type { GroupState } from '../../../protocol/schema/node-state.js';
+import { describeExpiring } from '../../../protocol/tls/chain.js';
 import { measureReplay } from '../../connection/replay-wait.js';
 import { summarizeAvoidance } from '../../health/avoided-members.js';
 import { countFiles, describeLack, describeLostFiles } from '../../health/file-copies.js';
@@ -241,11 +242,13 @@ function describeFileWarnings(state: ScreenState, hasTooFewCopies: boolean): str
 
 function describeCertificateExpiry(nodes: readonly NodeView[]): string[] {
   const expiring = nodes.flatMap(({ id, told }) =>
-    told.certificate_ends == null ? [] : [{ id, expiresAt: told.certificate_ends }],
+    told.certificate_ends == null ? [] : [{ id, expiresAt: told.certificate_ends, ca: told.expiring_ca }],
   );
   const [first] = expiring.sort((a, b) => a.expiresAt - b.expiresAt);
   if (first === undefined) return [];
-  return [`the certificate of ${first.id} expires on ${new Date(first.expiresAt).toISOString().slice(0, 10)}`];
+  return [
+    `${describeExpiring(first.ca)} of ${first.id} expires on ${new Date(first.expiresAt).toISOString().slice(0, 10)}`,
+  ];
 }
 
 /** Describes what one more node failure would stop and, if no command can fix it, until when the risk lasts. */

@@ -25,7 +25,19 @@ export function buildAuthorityReport(status: AuthorityStatus, place = DEFAULT_PL
   });
   const { findings, notes } =
     status.nextCaId === null ? checkCasOutsideRotation(status, place) : checkRotation(status, status.nextCaId, place);
-  return { findings: [...reloadFindings, ...checkLockouts(status, place), ...findings], notes };
+  return {
+    findings: [...reloadFindings, ...checkTlsNames(status), ...checkLockouts(status, place), ...findings],
+    notes,
+  };
+}
+
+/** Nodes that expect different names work only while every certificate has all of those names. */
+function checkTlsNames({ nodes }: AuthorityStatus): DoctorFinding[] {
+  const reporting = nodes.filter(({ tls_name }) => tls_name !== undefined);
+  if (new Set(reporting.map(({ tls_name }) => tls_name?.toLowerCase())).size < 2) return [];
+  const names = joinNames(reporting.map(({ id, tls_name }) => `${id} expects ${tls_name}`));
+  const remedy = 'set `tls_name` on all nodes to the name after the @ in your secrets, and restart them one by one';
+  return [warningFinding(`nodes expect different names in certificates: ${names}`, remedy)];
 }
 
 function checkLockouts({ nodes, users }: AuthorityStatus, place: CommandPlace): DoctorFinding[] {

@@ -2,11 +2,12 @@
 
 import { memoryNeededFor } from '../../../protocol/config/memory-settings.js';
 import { LOSS_REMEDY, summarizeLatestLoss } from '../../../protocol/schema/cache-losses.js';
+import { type ChainExpiry, describeExpiring } from '../../../protocol/tls/chain.js';
 import { describeLoss } from '../../format/cache-text.js';
 import { formatAge, formatLatency, formatSize } from '../../format/format.js';
 import { avoidancesOf, describeAvoidance, describeSlowness, slownessRemedy } from '../../health/avoided-members.js';
 import type { ClusterStatus } from '../../health/cluster-status.js';
-import { CERT_RENEWAL_ADVICE, findProblems } from '../../health/problems.js';
+import { findProblems, renewalAdviceFor } from '../../health/problems.js';
 import { DEFAULT_PLACE } from '../../syntax/advice.js';
 
 /** An `error` means that something does not work. A `warning` means that it works but needs attention. */
@@ -50,8 +51,8 @@ export interface MachineFacts {
   /** Memory available to all nodes on the machine, in bytes. */
   readonly memory: number;
   readonly isClockSynced: boolean | null;
-  /** The certificate's expiry in ms since the Unix epoch, or null if there is no certificate. */
-  readonly certificateExpiresAt: number | null;
+  /** The expiry of the certificate chain, or null if there is no certificate. */
+  readonly certificateExpiry: ChainExpiry | null;
 }
 
 /** `doctor` warns if the median fsync latency exceeds this, because every command waits for an fsync. */
@@ -131,15 +132,15 @@ function checkOpenFileLimit({ id, openFileLimit }: NodeFacts, connections: numbe
 }
 
 /** Checks expiry only if no local node responds, because a running node reports its own certificate. */
-function checkCertificateExpiry(
-  { nodes, certificateExpiresAt: expiresAt }: MachineFacts,
-  now: number,
-): DoctorFinding[] {
-  if (expiresAt === null || expiresAt - now > WEEK_MS || nodes.some(({ isResponding }) => isResponding)) return [];
+function checkCertificateExpiry({ nodes, certificateExpiry }: MachineFacts, now: number): DoctorFinding[] {
+  if (certificateExpiry === null) return [];
+  const { expires_at: expiresAt, expiring_ca } = certificateExpiry;
+  if (expiresAt - now > WEEK_MS || nodes.some(({ isResponding }) => isResponding)) return [];
   const day = new Date(expiresAt).toISOString().slice(0, 10);
+  const [certificate, remedy] = [describeExpiring(expiring_ca), renewalAdviceFor(expiring_ca)];
   return expiresAt <= now
-    ? [errorFinding(`the certificate expired on ${day}: new connections fail`, CERT_RENEWAL_ADVICE)]
-    : [warningFinding(`the certificate expires on ${day}`, CERT_RENEWAL_ADVICE)];
+    ? [errorFinding(`${certificate} expired on ${day}: new connections fail`, remedy)]
+    : [warningFinding(`${certificate} expires on ${day}`, remedy)];
 }
 
 export function diagnoseCluster(

@@ -10,7 +10,8 @@ import { LIMITS } from '../../../protocol/limits.js';
 import { isDirectoryLocked } from '../../../protocol/platform/directory-lock.js';
 import { toDiskSpace } from '../../../protocol/platform/disk-space.js';
 import { readMemoryLimit } from '../../../protocol/platform/memory-limit.js';
-import { readCredentials } from '../../../protocol/tls/certificate-files.js';
+import { type CertificatePaths, readCredentials } from '../../../protocol/tls/certificate-files.js';
+import type { ChainExpiry } from '../../../protocol/tls/chain.js';
 import { readOwnNode } from '../../config/own-node.js';
 import { tryOr } from '../../platform/control-flow.js';
 import { readProcFile } from '../../platform/procfs.js';
@@ -59,8 +60,13 @@ export async function inspectDeployedMachine(file: string, pids: PidsByNode): Pr
     ],
     settings: settings.resourceLimits,
     // Ignore an unusable certificate here, because `concord-node --check` reports it.
-    certificateExpiresAt: tryOr(() => readCredentials(settings.certificatePaths).expires_at, null),
+    certificateExpiry: tryOr(() => readChainExpiry(settings.certificatePaths), null),
   };
+}
+
+function readChainExpiry(paths: CertificatePaths): ChainExpiry {
+  const { expires_at, expiring_ca } = readCredentials(paths);
+  return { expires_at, expiring_ca };
 }
 
 /** Inspects a machine that runs the local cluster. @throws ConcordError BAD_CONFIG */
@@ -85,7 +91,7 @@ export async function inspectLocalClusterMachine(
       log_budget: settings.log_budget ?? SETTINGS.log_budget.default,
       connections: LIMITS.connections_max,
     },
-    certificateExpiresAt: null,
+    certificateExpiry: null,
   };
 }
 

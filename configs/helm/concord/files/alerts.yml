@@ -272,13 +272,13 @@ groups:
             the port with a firewall.
 
       - alert: ConcordCertificateEnds
-        expr: min by (cluster) (concord_certificate_end_time_seconds{job="concord"}) - time() < 7 * 86400
+        expr: min by (cluster, expiring_ca) (concord_certificate_end_time_seconds{job="concord"}) - time() < 7 * 86400
         labels: { severity: critical }
         annotations:
-          summary: "A node certificate of {{ $labels.cluster }} expires in {{ $value | humanizeDuration }}"
+          summary: "{{ if $labels.expiring_ca }}The CA certificate {{ $labels.expiring_ca }}{{ else }}A node certificate{{ end }} of {{ $labels.cluster }} expires in {{ $value | humanizeDuration }}"
           description: >-
             After the certificate expires, no new connections can be established. Write a renewed certificate to the
-            files that the cert and key settings name; nodes reload them every minute. See node/docs/certificates.md.
+            files that the cert, key and ca settings name; nodes reload them every minute. See node/docs/certificates.md.
 
       # Assumes daily backups. Uses the maximum over all nodes, because a restarting node reports 0 until it has loaded its state.
       - alert: ConcordBackupOld

@@ -41,7 +41,7 @@ describe('certificate file validation', () => {
   const writeFiles = (files: CertificateContents) => {
     const paths = pemPathsIn(directory);
     for (const name of ['cert', 'key', 'ca'] as const) writeFileSync(paths[name], files[name]);
-    return { ...paths, tls_name: '' };
+    return { ...paths, tls_name: '', data: directory };
   };
   const validate = (files: CertificateContents) =>
     readCertificates(writeFiles(files)).then(
@@ -156,6 +156,7 @@ describe('certificate file validation', () => {
       const reloader = new CertificateReloader(writeFiles(validFiles), new TlsNetwork(parseCredentials(validFiles)), {
         onChanged: () => events.push('changed'),
         onInvalid: ({ message }) => events.push(message),
+        onNameNotStored: ({ message }) => events.push(message),
       });
       return { reloader, events };
     };

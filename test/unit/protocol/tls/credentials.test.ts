@@ -28,6 +28,19 @@ describe('TLS credentials of a node', () => {
     expect((direct?.expires_at ?? 0) - Date.now()).to.be.within(29 * 86_400_000, 30 * 86_400_000);
   });
 
+  it('names the CA certificate of the chain that expires first, and none if the leaf does', () => {
+    const expiringCaOf = (root_days: number, issuer_days: number, leaf_days: number) => {
+      const root = new TestCertificateAuthority('Root', { notAfter_days: root_days });
+      const issuer = new TestCertificateAuthority('Issuing', { issuer: root, notAfter_days: issuer_days });
+      const files = issuer.issueNodeCertificate('a.example', { notAfter_days: leaf_days });
+      return parseCredentials({ ...files, cert: files.cert + issuer.ca, ca: root.ca }).expiring_ca;
+    };
+    expect(expiringCaOf(9, 6, 3)).to.equal('');
+    expect(expiringCaOf(9, 3, 6)).to.equal('CN=Issuing');
+    expect(expiringCaOf(3, 9, 6)).to.equal('CN=Root');
+    expect(parseCredentials(createSelfSigned('concord')).expiring_ca).to.equal('');
+  });
+
   it('rejects a certificate, key and CA that do not match, and reports the reason', () => {
     const files = authority.issueNodeCertificate('a.example');
     const other = createSelfSigned('a.example');

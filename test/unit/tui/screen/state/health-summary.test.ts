@@ -135,6 +135,12 @@ describe('cluster health summary', () => {
     expect(formatSummary(screen)).to.equal('AVAILABLE, but the certificate of n2 expires on 2027-01-02');
   });
 
+  it('names the CA certificate that expires', () => {
+    const state = { certificate_ends: Date.UTC(2027, 0, 2), expiring_ca: 'CN=Issuing' };
+    const screen = localClusterScreen().observe({ kind: 'status', node: 'n1', whole: false, state });
+    expect(formatSummary(screen)).to.include('the CA certificate "CN=Issuing" of n1 expires on 2027-01-02');
+  });
+
   it('does not warn about a node that only the TUI cannot reach', () => {
     const members = ['n1', 'n2', 'n3'].map((id) => ({ id, address: '', connected: true, leaving: false }));
     const screen = healthyScreen().observe({

@@ -36,7 +36,7 @@ const HEALTHY_MACHINE: MachineFacts = {
   disk: HEALTHY_DISK,
   memory: 4 * GIB,
   isClockSynced: true,
-  certificateExpiresAt: NOW + DAY_MS,
+  certificateExpiry: { expires_at: NOW + DAY_MS, expiring_ca: '' },
 };
 
 /** Asserts that there is exactly one finding and that it has a remedy. Returns its severity and text. */
@@ -54,7 +54,7 @@ describe('concord doctor', () => {
       ...HEALTHY_MACHINE,
       disk: null,
       isClockSynced: null,
-      certificateExpiresAt: null,
+      certificateExpiry: null,
       nodes: [{ ...HEALTHY_NODE, openFileLimit: null }],
     };
     expect(diagnoseMachine(unknown, NOW)).to.deep.equal([]);
@@ -64,7 +64,7 @@ describe('concord doctor', () => {
   const problemCases: Readonly<Record<string, [Partial<MachineFacts>, string]>> = {
     settings: [{ configError: 'heartbeat_ms has to be smaller' }, 'error: heartbeat_ms has to be smaller'],
     'a port in use': [
-      { nodes: [{ ...stopped, portErrors: ['7101 is taken'] }], certificateExpiresAt: null },
+      { nodes: [{ ...stopped, portErrors: ['7101 is taken'] }], certificateExpiry: null },
       'error: 7101 is taken',
     ],
     'a full disk': [
@@ -95,9 +95,13 @@ describe('concord doctor', () => {
       { isClockSynced: false },
       'warning: the clock of this machine is not synchronized by NTP',
     ],
+    'an expiring CA certificate': [
+      { nodes: [stopped], certificateExpiry: { expires_at: NOW + DAY_MS, expiring_ca: 'CN=Issuing' } },
+      'warning: the CA certificate "CN=Issuing" expires on 2030-01-02',
+    ],
     'an expiring certificate': [{ nodes: [stopped] }, 'warning: the certificate expires on 2030-01-02'],
     'an expired certificate': [
-      { nodes: [stopped], certificateExpiresAt: NOW - DAY_MS },
+      { nodes: [stopped], certificateExpiry: { expires_at: NOW - DAY_MS, expiring_ca: '' } },
       'error: the certificate expired on 2029-12-31: new connections fail',
     ],
   };

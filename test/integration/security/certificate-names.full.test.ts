@@ -1,0 +1,162 @@
+/** Tests that nodes keep expecting their cluster's name, whatever names a renewed certificate has. */
+import { spawnSync } from 'node:child_process';
+import { existsSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import { classifyNodeFile } from '../../../node/storage/node-files.js';
+import { toEnvVarName } from '../../../protocol/config/settings.js';
+import {
+  pemPathsIn,
+  readStoredTlsName,
+  TLS_NAME_FILE,
+  writePemFiles,
+} from '../../../protocol/tls/certificate-files.js';
+import { TestCertificateAuthority } from '../../support/certificate-authority.js';
+import { type TestCluster, useClusters } from '../../support/processes/cluster.js';
+import { CLI_PROGRAM, NODE_PROGRAM } from '../../support/processes/programs.js';
+import { until } from '../../support/until.js';
+
+const [NAME, OTHER] = ['concord.example', 'shop.example'];
+
+describe('the name in the certificates of a cluster', () => {
+  const makeCluster = useClusters();
+  const authority = new TestCertificateAuthority('Root', { notAfter_days: 90 });
+  let directory: string;
+  let cluster: TestCluster;
+  beforeEach(() => {
+    directory = mkdtempSync(join(tmpdir(), 'concord-names-'));
+  });
+  afterEach(() => rmSync(directory, { recursive: true }));
+
+  const install = (...dnsNames: string[]) =>
+    writePemFiles(pemPathsIn(directory), authority.issueNodeCertificate('node', { dnsNames }));
+  const storedName = (id: string) => readStoredTlsName(cluster.node(id).plan.data);
+  const waitForName = (id: string, name: string) => until(`${id} has stored ${name}`, () => storedName(id) === name);
+
+  async function start(nodes: number, name = NAME): Promise<void> {
+    const flags = Object.entries(pemPathsIn(directory)).flatMap(([setting, path]) => [`--${setting}`, path]);
+    cluster = await makeCluster({ nodes, flags });
+    await cluster.start();
+    for (const id of cluster.nodes.keys()) await waitForName(id, name);
+  }
+
+  /** Runs a program as on the machine of n1. */
+  function run(program: string, ...args: string[]) {
+    const { id, listen, data, peers, cluster: name } = cluster.node('n1').plan;
+    const file = join(directory, 'node.yaml');
+    writeFileSync(file, JSON.stringify({ id, listen, data, peers, cluster: name, ...pemPathsIn(directory) }));
+    const env = { ...process.env, [toEnvVarName('config')]: file };
+    const { status, stdout, stderr } = spawnSync(process.execPath, [program, ...args], { env, encoding: 'utf8' });
+    return { status, output: stdout + stderr };
+  }
+  const issueSecret = (...words: string[]) =>
+    /app@[\w.]+\/[\w-]+/.exec(run(CLI_PROGRAM, 'user', 'app', ...words).output)?.[0] ?? '';
+  async function expectAccess(secret: string): Promise<void> {
+    const client = await cluster.client({ secret });
+    await client.cache().set('key', 1);
+    await client.close();
+  }
+
+  async function reload(event: 'certificate renewed' | 'certificate not taken') {
+    const lines = [...cluster.nodes.values()].map((node) => {
+      const list = () => node.log().filter(({ msg }) => msg === event);
+      const count = list().length;
+      process.kill(node.pid, 'SIGHUP');
+      return until(`${node.id} logs ${event}`, () => list().length > count).then(() => list().at(-1));
+    });
+    return (await Promise.all(lines))[0];
+  }
+
+  it('refuses a certificate without the name at a reload, in --check, in doctor and at the next start', async () => {
+    install(NAME);
+    await start(1);
+    const secret = issueSecret('write', 'all');
+    install(OTHER);
+    const refusal = `cert is not valid for ${NAME}`;
+    expect((await reload('certificate not taken'))?.['error']).to.include(refusal);
+    await expectAccess(secret);
+    for (const { status, output } of [run(NODE_PROGRAM, '--check'), run(CLI_PROGRAM, 'doctor')]) {
+      expect(output).to.include(refusal);
+      expect(status).not.to.equal(0);
+    }
+    await cluster.stop('n1');
+    expect((await cluster.node('n1').startExpectingExit()).stderr).to.include(refusal);
+    install(NAME);
+    await cluster.start();
+    await expectAccess(secret);
+    expect(readdirSync(cluster.node('n1').plan.data).filter((name) => classifyNodeFile(name) === null)).to.eql([]);
+  });
+
+  it('keeps the name after a reordering: at a reload, a restart, in the CLI, and on a node that joins', async () => {
+    install(NAME, OTHER);
+    await start(1);
+    install(OTHER, NAME);
+    expect(await reload('certificate renewed')).to.include({ name: NAME });
+    await cluster.stop('n1');
+    await cluster.start();
+    const secret = issueSecret('write', 'all');
+    expect(secret).to.include(`@${NAME}/`);
+    // The first name of this certificate is one that n1 lacks.
+    install('machine-2.example', OTHER, NAME);
+    await cluster.join('n2');
+    await waitForName('n2', NAME);
+    await expectAccess(secret);
+  });
+
+  it('takes the name from another member if the data directory has none, as after release 0.9.0', async () => {
+    install(NAME, OTHER);
+    await start(2);
+    await cluster.stop('n2');
+    rmSync(join(cluster.node('n2').plan.data, TLS_NAME_FILE));
+    install(OTHER, NAME);
+    await cluster.start('n2');
+    await waitForName('n2', NAME);
+  });
+
+  it('stores no name before the node is a member, so that a wrong first certificate can be replaced', async () => {
+    install(OTHER);
+    const flags = Object.entries(pemPathsIn(directory)).flatMap(([setting, path]) => [`--${setting}`, path]);
+    cluster = await makeCluster({ nodes: 2, flags });
+    await cluster.start('n1');
+    await cluster.stop('n1');
+    expect(existsSync(join(cluster.node('n1').plan.data, TLS_NAME_FILE))).to.equal(false);
+    install(NAME);
+    await cluster.start();
+    await waitForName('n1', NAME);
+  });
+
+  it('changes the name by the steps of the manual', async () => {
+    install(NAME);
+    await start(2);
+    const oldSecret = issueSecret('write', 'all');
+    install(NAME, OTHER);
+    await reload('certificate renewed');
+    for (const node of cluster.nodes.values()) {
+      await node.stop();
+      await node.start({ flags: [...node.plan.flags, '--tls-name', OTHER] });
+      await waitForName(node.id, OTHER);
+      await expectAccess(oldSecret);
+      expect(run(CLI_PROGRAM, 'doctor').output.includes('expect different names')).to.equal(node.id === 'n1');
+    }
+    const newSecret = issueSecret('secret');
+    expect(newSecret).to.include(`@${OTHER}/`);
+    install(OTHER);
+    await reload('certificate renewed');
+    expect(run(CLI_PROGRAM, 'user', 'app', 'forget').status).to.equal(0);
+    await expectAccess(newSecret);
+  });
+
+  it('names an expiring intermediate in the log, --check, health, doctor and the metric', async () => {
+    install(NAME);
+    await start(1);
+    const issuer = new TestCertificateAuthority('Issuing', { issuer: authority, notAfter_days: 3 });
+    const files = issuer.issueNodeCertificate(NAME);
+    writePemFiles(pemPathsIn(directory), { ...files, cert: files.cert + issuer.ca, ca: authority.ca });
+    expect(await reload('certificate renewed')).to.include({ expiring_ca: 'CN=Issuing' });
+    expect(run(NODE_PROGRAM, '--check').output).to.include('the CA certificate "CN=Issuing" expires on');
+    for (const command of ['health', 'doctor'])
+      expect(run(CLI_PROGRAM, command).output).to.include('the CA certificate "CN=Issuing" of n1 expires on');
+    expect(run(CLI_PROGRAM, 'metrics', '--json').output).to.include('CN=Issuing');
+  });
+});
