@@ -14,6 +14,7 @@ import { createLockConnector, LOCK_LOADS, measureLocks } from './locks.js';
 import { connectConcordStore, connectNatsStore, measureObjects, OBJECT_LOADS } from './objects.js';
 import type { ComparisonOptions, LoadId } from './options.js';
 import type { Addresses } from './servers.js';
+import { measureTlsLoad, startTlsTarget, TLS_LOADS, TLS_SYSTEMS } from './tls.js';
 import { measureWatches } from './watches.js';
 
 /**
@@ -29,6 +30,7 @@ const LOADS: Readonly<Record<LoadId, { readonly title: string; readonly warmUpRu
   locks: { title: 'Lock acquisitions per second', warmUpRuns: 5 },
   files: { title: 'File throughput', warmUpRuns: 2 },
   objects: { title: 'Objects per second', warmUpRuns: 3 },
+  tls: { title: 'Calls per second', warmUpRuns: 3 },
 };
 /** A load with few samples per second lasts this many times as long as the others. */
 const SLOW_LOAD_FACTOR = 3;
@@ -65,6 +67,7 @@ export class Comparison {
     if (isSelected('locks')) tables.push(await this.#compareLocks());
     if (isSelected('files')) tables.push(await this.#measureFiles());
     if (isSelected('objects')) tables.push(await this.#compareObjects());
+    if (isSelected('tls')) tables.push(await this.#compareTls());
     return tables;
   }
 
@@ -107,6 +110,20 @@ export class Comparison {
     }
     await Promise.all(systems.map((system) => stores[system].close()));
     return formatMarkdownTable([LOADS.objects.title, ...systems, systems.join(' ÷ ')], rows);
+  }
+
+  async #compareTls(): Promise<string> {
+    const targets = { 'Plain TCP': await startTlsTarget('Plain TCP'), TLS: await startTlsTarget('TLS') };
+    const rows: string[][] = [];
+    for (const load of TLS_LOADS) {
+      const runs = await this.#measure('tls', TLS_SYSTEMS, (system, prefix) =>
+        measureTlsLoad(targets[system], prefix, load, this.#duration_ms),
+      );
+      const rates = TLS_SYSTEMS.map((system) => formatMeasurement(median(runs[system])));
+      rows.push([load.title, ...rates, formatRatio(median(runs.TLS) / median(runs['Plain TCP']))]);
+    }
+    await Promise.all(TLS_SYSTEMS.map((system) => targets[system].cluster[Symbol.asyncDispose]()));
+    return formatMarkdownTable([LOADS.tls.title, ...TLS_SYSTEMS, 'TLS ÷ plain'], rows);
   }
 
   #targetOf(system: System): Target {

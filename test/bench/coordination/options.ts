@@ -12,6 +12,7 @@ export const REQUIREMENTS = {
   locks: ['etcd'],
   files: [],
   objects: ['nats'],
+  tls: [],
 } as const;
 export type LoadId = keyof typeof REQUIREMENTS;
 const LOAD_IDS = Object.keys(REQUIREMENTS) as LoadId[];
@@ -31,7 +32,7 @@ export function parseOptions(args: readonly string[]): ComparisonOptions {
   } = createComparisonCommand('bench:coordination', { default: 1, max: 10 })
     .description(
       'Compare counters with Redis, and watches, elections, HTTP puts and locks with etcd, and objects with NATS, ' +
-        'and measure files. Needs redis-server, etcd and nats-server in PATH, and the package etcd3.',
+        'and measure files and the cost of TLS. Needs redis-server, etcd and nats-server in PATH, and the package etcd3.',
     )
     .addOption(new Option('--only <load...>', 'run only these loads').choices(LOAD_IDS))
     .parse(args, { from: 'user' })
