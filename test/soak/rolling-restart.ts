@@ -1,4 +1,4 @@
-/** Soak test `restarts`: a rolling restart of a large cluster while clients use queues, locks, keys and files. */
+/** Soak test `restarts`: a rolling restart of a large TLS cluster while clients use queues, locks, keys and files. */
 import { buffer } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster, NodeState } from '../../protocol/client/index.js';
@@ -49,10 +49,11 @@ export async function runRollingRestart(
   report: (line: string) => void,
 ): Promise<CriterionResult[]> {
   const flags = ['--segment-bytes', `${16 * MIB}`];
-  await using cluster = await TestCluster.make({ election_ms: null, shards: 32, flags });
+  await using cluster = await TestCluster.make({ secured: true, election_ms: null, shards: 32, flags });
   await cluster.start();
   const client = await cluster.client({ timeout_ms: 30_000 });
-  await fillCluster(client, config, report);
+  const operator = await cluster.operator();
+  await fillCluster(operator, config, report);
   using memory = PeakUsage.ofMemory(cluster);
   // `async` turns a call that throws, after a failure has closed the client, into a rejection that does not hide it.
   const loads = Object.entries(LOAD_CALLS).map(
@@ -66,7 +67,7 @@ export async function runRollingRestart(
       const stoppedAt = performance.now();
       const duringStop = takeSlowestCall(loads);
       await node.start();
-      await waitUntilCaughtUp(client, node.id, CATCH_UP_TIMEOUT_MS);
+      await waitUntilCaughtUp(operator, node.id, CATCH_UP_TIMEOUT_MS);
       const readyAt = performance.now();
       const duringStart = takeSlowestCall(loads);
       await sleep(RESTART_INTERVAL_MS);

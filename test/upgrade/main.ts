@@ -39,6 +39,8 @@ const OLDEST_RELEASE_WITH_SAME_FORMATS = '0.10.0';
 const OLDEST_RELEASE_FOR_DISCARDS = '0.4.0';
 /** The oldest release whose clients and nodes share keys with those of this release in the test. */
 const OLDEST_RELEASE_FOR_CACHE_LOAD = '0.7.0';
+/** The oldest release that the test runs with TLS and a restricted user. */
+const OLDEST_RELEASE_WITH_TLS = '0.9.0';
 
 function isAtLeast(release: string, oldest: string): boolean {
   const { version } = JSON.parse(readFileSync(join(release, 'package.json'), 'utf8')) as { version: string };
@@ -47,13 +49,22 @@ function isAtLeast(release: string, oldest: string): boolean {
 
 async function testUpgradeFrom(release: string): Promise<void> {
   const main = join(release, 'dist/node/main.js');
-  await using cluster = await TestCluster.make({ election_ms: null, shards: 8 });
+  await using cluster = await TestCluster.make({
+    secured: isAtLeast(release, OLDEST_RELEASE_WITH_TLS),
+    election_ms: null,
+    shards: 8,
+  });
   await Promise.all(NODE_IDS.map((id) => cluster.node(id).start({ main })));
   const { connect } = (await import(
     pathToFileURL(join(release, 'dist/protocol/client/index.js')).href
   )) as typeof import('../../protocol/client/index.js');
   // Use both client versions, because applications can be upgraded before or after the nodes.
-  await using oldClient = await connect({ nodes: cluster.addresses, clientId: 'earlier-client', timeout_ms: 30_000 });
+  await using oldClient = await connect({
+    nodes: cluster.addresses,
+    clientId: 'earlier-client',
+    timeout_ms: 30_000,
+    ...(await cluster.login()),
+  });
   const newClient = await cluster.client({ clientId: 'current-client' });
   const timer = new CallTimer();
   const basicLoad = new BasicLoad([oldClient, newClient], timer);
@@ -71,7 +82,7 @@ async function testUpgradeFrom(release: string): Promise<void> {
       await until(`${id} is ready`, async () => (await fetch(`http://${http}/readyz`)).ok, undefined, READY_TIMEOUT_MS);
     } else {
       await cluster.node(id).start({ main });
-      await waitUntilCaughtUp(newClient, id, READY_TIMEOUT_MS);
+      await waitUntilCaughtUp(await cluster.operator(), id, READY_TIMEOUT_MS);
     }
     print(`${id} runs ${isNew ? 'this release' : 'the earlier release'}`);
   };

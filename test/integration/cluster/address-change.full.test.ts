@@ -5,8 +5,8 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { connect } from '../../../protocol/client/index.js';
 import { findFreeAddresses } from '../../../tui/supervisor/ports.js';
-import { writeCertificateFlags } from '../../support/processes/certified-cluster.js';
 import { RealNode } from '../../support/processes/real-node.js';
+import { writeCertificateFlags } from '../../support/processes/test-certificate.js';
 import { until } from '../../support/until.js';
 
 describe('node addresses', () => {

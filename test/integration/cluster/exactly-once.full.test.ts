@@ -2,7 +2,7 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
-import { type TestCluster, useClusters } from '../../support/processes/cluster.js';
+import { type RealClusterOptions, type TestCluster, useClusters } from '../../support/processes/cluster.js';
 import { EnqueueTraffic } from '../../support/processes/traffic.js';
 import { until } from '../../support/until.js';
 
@@ -13,8 +13,8 @@ describe('exactly-once enqueues', function () {
   this.timeout(300_000);
   const createCluster = useClusters();
 
-  async function startCluster(...options: Parameters<typeof createCluster>): Promise<TestCluster> {
-    const cluster = await createCluster(...options);
+  async function startCluster(options: RealClusterOptions = {}): Promise<TestCluster> {
+    const cluster = await createCluster({ secured: true, ...options });
     await cluster.start();
     await cluster.leader('s0');
     return cluster;

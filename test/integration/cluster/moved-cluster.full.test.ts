@@ -4,8 +4,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { findFreeAddresses } from '../../../tui/supervisor/ports.js';
-import { createNodeCertificateEnv, writeCertificateFlags } from '../../support/processes/certified-cluster.js';
 import { useClusters } from '../../support/processes/cluster.js';
+import { createNodeCertificateEnv, writeCertificateFlags } from '../../support/processes/test-certificate.js';
 
 describe('a local cluster that moves to other machines', () => {
   const createCluster = useClusters();

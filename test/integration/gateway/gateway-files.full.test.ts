@@ -12,10 +12,10 @@ const LONG_AGO = 'Sun, 06 Nov 1994 08:49:37 GMT';
 
 describe('files in the HTTP gateway', function () {
   this.timeout(120_000);
-  const shared = useSharedCluster({ nodes: 1 });
+  const shared = useSharedCluster({ secured: true, nodes: 1 });
   let http: GatewayProcess;
   before(async () => {
-    http = await new GatewayProcess(shared().cluster.addresses).ready();
+    http = await new GatewayProcess(shared().cluster.addresses).ready(shared().cluster);
   });
   after(() => http.stop());
   afterEach(() => expect(http.stderr).not.to.include('failed'));
@@ -107,7 +107,7 @@ describe('files in the HTTP gateway', function () {
     const uploads = Array.from({ length: transfers_max + 1 }, () =>
       request(
         `${http.url}/v1/files/slow`,
-        { method: 'PUT', agent: false },
+        { method: 'PUT', agent: false, headers: http.headers },
         ({ statusCode }) => (refusal = statusCode),
       ).on('error', () => {}),
     );

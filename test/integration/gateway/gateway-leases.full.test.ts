@@ -4,19 +4,20 @@ import { expect } from 'chai';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { useSharedCluster } from '../../support/processes/cluster.js';
 import { GatewayProcess } from '../../support/processes/gateway.js';
+import { createUser } from '../../support/processes/test-certificate.js';
 import { until } from '../../support/until.js';
 
 const HOUR_MS = 3_600_000;
 
 describe('leases of the HTTP gateway', function () {
   this.timeout(120_000);
-  const shared = useSharedCluster();
+  const shared = useSharedCluster({ secured: true });
   const gateways: GatewayProcess[] = [];
   let http: GatewayProcess;
   function start(): Promise<GatewayProcess> {
     const gateway = new GatewayProcess(shared().cluster.addresses);
     gateways.push(gateway);
-    return gateway.ready();
+    return gateway.ready(shared().cluster);
   }
   before(async () => {
     http = await start();
@@ -75,7 +76,7 @@ describe('leases of the HTTP gateway', function () {
 
   it('refuses to renew a lease that an operator has revoked', async () => {
     const { lease } = await acquire('revoked');
-    await shared().client.command('lock.revoke', ['revoked', 0]);
+    await (await shared().cluster.operator()).command('lock.revoke', ['revoked', 0]);
     expect(await http.json('POST /locks/revoked/renew', { lease })).to.include({ code: 'LOCK_LOST' });
   });
 
@@ -129,7 +130,7 @@ describe('leases of the HTTP gateway', function () {
       await http.json(`POST /queues/${signal}/extend`, { receipt, visibility_ms: HOUR_MS });
       gateway.process.kill(signal);
       await until('the session has ended', async () => {
-        const { value } = await shared().client.read('session.list', [], { timeout_ms: 30_000 });
+        const { value } = await (await shared().cluster.operator()).read('session.list', [], { timeout_ms: 30_000 });
         return !(value as ResultOf<'session.list'>).some(([, client]) => client.endsWith(`-${gateway.process.pid}`));
       });
       expect(await acquire(signal)).to.include({ code: 'WOULD_BLOCK' });
@@ -160,7 +161,8 @@ describe('leases of the HTTP gateway', function () {
     await shared().cluster.kill(leader);
     expect(await acquire('failover')).to.include({ code: 'WOULD_BLOCK' });
     expect(await http.json('POST /locks/failover/renew', { lease })).to.include({ token });
-    const { nodes } = await http.json('GET /status');
+    const authorization = `Bearer ${await createUser(await shared().cluster.operator(), 'monitor', 'read all')}`;
+    const { nodes } = await http.json('GET /status', undefined, { authorization });
     expect(nodes.find(({ id }: { id: string }) => id === leader)).to.include({ state: 'down', role: null });
     await until('the gateway is ready', async () => (await http.call('GET /health/ready')).status === 200);
     await shared().cluster.kill(leader === 'n1' ? 'n2' : 'n1');

@@ -69,18 +69,19 @@ function checkHolds(holds: readonly Hold[], name: string): number {
 const PYTHON = { 'Python 3.10': canRun('python3', '-c', 'import sys; assert sys.version_info >= (3, 10)') };
 
 describeIf(PYTHON, 'Python programs on the HTTP gateway', function () {
-  const shared = useSharedCluster();
+  const shared = useSharedCluster({ secured: true });
   this.timeout(400_000);
   const gatewayByUrl = new Map<string, GatewayProcess>();
   const programs: ChildProcess[] = [];
   const crashes: unknown[] = [];
+  let secret = '';
   let proxy: ProxyProcess | undefined;
   const firstGateway = () => [...gatewayByUrl.values()][0] as GatewayProcess;
 
   async function startGateway(url: string): Promise<void> {
     const gateway = new GatewayProcess(shared().cluster.addresses, ['--listen', new URL(url).host]);
     gatewayByUrl.set(url, gateway);
-    await gateway.ready();
+    await gateway.ready(shared().cluster);
   }
 
   /** `ended` rejects unless the program exits with code 0. */
@@ -89,7 +90,7 @@ describeIf(PYTHON, 'Python programs on the HTTP gateway', function () {
       ...process.env,
       PYTHONPATH: join(projectRoot(), 'configs/gateway'),
       CONCORD_GATEWAY: proxy?.url ?? [...gatewayByUrl.keys()].join(),
-      CONCORD_SECRET: '',
+      CONCORD_SECRET: secret,
     };
     const ended = promisify(execFile)('python3', ['-B', path, ...args], {
       cwd: projectRoot(),
@@ -109,6 +110,7 @@ describeIf(PYTHON, 'Python programs on the HTTP gateway', function () {
   }
 
   before(async () => {
+    ({ secret = '' } = await shared().cluster.login());
     await Promise.all((await findFreeAddresses(2)).map((address) => startGateway(`http://${address}`)));
     if (isInstalled('nginx'))
       proxy = await ProxyProcess.start('nginx', readDocumentedConfig('nginx'), [...gatewayByUrl.values()]);

@@ -15,11 +15,11 @@ const namesOf = (items: { name: string }[]) => items.map(({ name }) => name);
 
 describe('administration through the HTTP gateway', function () {
   this.timeout(120_000);
-  const shared = useSharedCluster({ nodes: 1, shards: 4 });
+  const shared = useSharedCluster({ secured: true, nodes: 1, shards: 4 });
   const queueOf = (name: string) => shared().client.queue(name);
   let http: GatewayProcess;
   before(async () => {
-    http = await new GatewayProcess(shared().cluster.addresses).ready();
+    http = await new GatewayProcess(shared().cluster.addresses).ready(shared().cluster);
   });
   after(() => http.stop());
 

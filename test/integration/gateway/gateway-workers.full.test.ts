@@ -8,13 +8,13 @@ const HOUR_MS = 3_600_000;
 
 describe('workers of the HTTP gateway', function () {
   this.timeout(120_000);
-  const shared = useSharedCluster({ nodes: 1 });
+  const shared = useSharedCluster({ secured: true, nodes: 1 });
   const gateways: GatewayProcess[] = [];
   let http: GatewayProcess;
   function start(): Promise<GatewayProcess> {
     const gateway = new GatewayProcess(shared().cluster.addresses);
     gateways.push(gateway);
-    return gateway.ready();
+    return gateway.ready(shared().cluster);
   }
   before(async () => {
     http = await start();

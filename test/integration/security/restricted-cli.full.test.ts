@@ -3,9 +3,10 @@ import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import { expect } from 'chai';
 import type { Network } from '../../../protocol/platform/env.js';
-import { CertifiedCluster, createNodeCertificateEnv } from '../../support/processes/certified-cluster.js';
+import { CertifiedCluster } from '../../support/processes/certified-cluster.js';
 import { expectRejection } from '../../support/processes/local-cluster.js';
 import { CLI_PROGRAM } from '../../support/processes/programs.js';
+import { createNodeCertificateEnv } from '../../support/processes/test-certificate.js';
 import { until } from '../../support/until.js';
 
 describe('a cluster with restricted users', () => {

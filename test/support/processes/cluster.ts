@@ -16,11 +16,17 @@ import { findFreeAddresses } from '../../../tui/supervisor/ports.js';
 import { until } from '../until.js';
 import { type LinkMode, LinkProxy } from './link-proxy.js';
 import { type NodeExit, RealNode, type RealNodeSettings } from './real-node.js';
+import { createNodeCertificateEnv, createUser, writeCertificateFlags } from './test-certificate.js';
 
 /** Number of heartbeats per election timeout. */
 const HEARTBEATS_PER_ELECTION = 6;
 
+/** The permissions of an application's user, which lack `read all` and `operate`. */
+const APPLICATION_PERMISSIONS = 'write queue=* lock=* sem=* key=* file=*';
+
 export interface RealClusterOptions {
+  /** If true, the nodes use TLS, and `client()` logs in as a user with the permissions of an application. */
+  readonly secured?: boolean;
   /** Number of nodes, named n1, n2 and so on. Default: 3. */
   readonly nodes?: number;
   /** Election timeout in ms, or null for the node's own default. Default: null. */
@@ -62,13 +68,17 @@ export class TestCluster implements AsyncDisposable {
   readonly #clients: Cluster[] = [];
   /** The replica states that the nodes last pushed, by Raft group. */
   readonly #replicaStates = new Map<string, ReplicaStates>();
+  readonly #isSecured: boolean;
   #observerClient: Promise<Cluster> | null = null;
+  #secret: Promise<string> | null = null;
 
   private constructor(
     directory: string,
     nodes: Map<string, RealNode>,
     linkProxies: ReadonlyMap<readonly [string, string], LinkProxy>,
+    isSecured: boolean,
   ) {
+    this.#isSecured = isSecured;
     this.directory = directory;
     this.nodes = nodes;
     this.#linkProxies = linkProxies;
@@ -76,6 +86,7 @@ export class TestCluster implements AsyncDisposable {
   }
 
   static async make({
+    secured = false,
     nodes = 3,
     election_ms = null,
     proxies: useProxies = false,
@@ -100,6 +111,7 @@ export class TestCluster implements AsyncDisposable {
     const advertise = (id: string) => (useProxies ? ['--advertise', unused[ids.indexOf(id)] ?? ''] : []);
     const heartbeat_ms = Math.floor((election_ms ?? 0) / HEARTBEATS_PER_ELECTION);
     const timing = election_ms === null ? [] : ['--election-ms', `${election_ms}`, '--heartbeat-ms', `${heartbeat_ms}`];
+    const tls = secured ? writeCertificateFlags(directory) : [];
     const created = ids.map((id) => {
       const address = (to: string) =>
         [...linkProxies].find(([ends]) => ends[0] === id && ends[1] === to)?.[1].address ?? listen(to);
@@ -117,6 +129,7 @@ export class TestCluster implements AsyncDisposable {
           `${1 << 20}`,
           ...(shards === null ? [] : ['--shards', `${shards}`]),
           ...advertise(id),
+          ...tls,
           ...flags,
           ...flagsOf(id),
         ],
@@ -124,7 +137,7 @@ export class TestCluster implements AsyncDisposable {
       };
       return [id, new RealNode(plan)] as const;
     });
-    return new TestCluster(directory, new Map(created), linkProxies);
+    return new TestCluster(directory, new Map(created), linkProxies, secured);
   }
 
   /** Starts a new node that joins the cluster, with the first node's flags plus `flags`. Resolves when it listens. */
@@ -184,7 +197,7 @@ export class TestCluster implements AsyncDisposable {
    * its ID.
    */
   async leader(group: string): Promise<string> {
-    await this.#connectObserver();
+    await this.operator();
     let leader = '';
     const hasLeader = () => {
       leader = this.#agreedLeader(group);
@@ -196,7 +209,7 @@ export class TestCluster implements AsyncDisposable {
 
   /** Fetches the current state of a Raft group's replica on one node. */
   async replica(group: string, id: string): Promise<GroupState> {
-    const observerClient = await this.#connectObserver();
+    const observerClient = await this.operator();
     const { value } = await observerClient.admin('status', {}, { node: id });
     const state = (value as NodeState).groups[group];
     if (state === undefined) throw new Error(`${id} has no replica of ${group}`);
@@ -205,9 +218,16 @@ export class TestCluster implements AsyncDisposable {
 
   /** Connects a client, which is closed when the cluster is disposed. */
   async client(options: Partial<ConnectOptions> = {}): Promise<Cluster> {
-    const client = await connect({ nodes: this.addresses, timeout_ms: 30_000, ...options });
+    const client = await connect({ nodes: this.addresses, timeout_ms: 30_000, ...(await this.login()), ...options });
     this.#clients.push(client);
     return client;
+  }
+
+  /** Returns the option of `connect()` that logs in as the application's user, whom the first call creates. */
+  async login(): Promise<{ readonly secret?: string }> {
+    if (!this.#isSecured) return {};
+    this.#secret ??= this.operator().then((operator) => createUser(operator, 'app', APPLICATION_PERMISSIONS));
+    return { secret: await this.#secret };
   }
 
   /** Returns the last log lines of all nodes. */
@@ -234,8 +254,10 @@ export class TestCluster implements AsyncDisposable {
       proxy.mode = this.#linkModeByNode.get(a) ?? this.#linkModeByNode.get(b) ?? 'open';
   }
 
-  #connectObserver(): Promise<Cluster> {
-    this.#observerClient ??= connect({ nodes: this.addresses, timeout_ms: 30_000, clientId: 'watcher' }).then(
+  /** Returns a client that may send any request, which the cluster also uses to observe its nodes. */
+  operator(): Promise<Cluster> {
+    const login = this.#isSecured ? { env: createNodeCertificateEnv() } : {};
+    this.#observerClient ??= connect({ nodes: this.addresses, timeout_ms: 30_000, clientId: 'watcher', ...login }).then(
       (client) => {
         client.observe(
           (event) => {

@@ -2,6 +2,7 @@
 import { type Agent, type IncomingMessage, request } from 'node:http';
 import { buffer } from 'node:stream/consumers';
 import { fileURLToPath } from 'node:url';
+import type { TestCluster } from './cluster.js';
 import { ChildProgram } from './program.js';
 
 const CLI_PATH = fileURLToPath(new URL('../../../tui/main.js', import.meta.url));
@@ -13,11 +14,17 @@ export class GatewayProcess extends ChildProgram {
   /** The connection pool of the requests. Default: a new connection for each request. */
   agent: Agent | false = false;
 
+  /** The headers of every request. */
+  headers: RequestHeaders = {};
+
   constructor(addresses: readonly string[], flags: readonly string[] = [], cliPath = CLI_PATH) {
     super(cliPath, 'gateway', '--connect', addresses.join(), '--listen', '127.0.0.1:0', '--timeout', '30s', ...flags);
   }
 
-  async ready(): Promise<this> {
+  /** Waits until the gateway listens. With `cluster`, requests log in as that cluster's application user. */
+  async ready(cluster?: TestCluster): Promise<this> {
+    const { secret } = (await cluster?.login()) ?? {};
+    if (secret !== undefined) this.headers = { authorization: `Bearer ${secret}` };
     await this.waitForOutput('/docs)');
     this.url = /http\S+/.exec(this.stdout)?.[0] ?? '';
     return this;
@@ -32,7 +39,7 @@ export class GatewayProcess extends ChildProgram {
       method,
       signal,
       agent: this.agent,
-      headers: { 'content-type': 'application/json', ...length, ...headers },
+      headers: { 'content-type': 'application/json', ...length, ...this.headers, ...headers },
     };
     return new Promise((resolve, reject) =>
       request(`${this.url}/v1${path}`, options, resolve).on('error', reject).end(content),
