@@ -74,6 +74,19 @@ describe('clients behind a load balancer', () => {
     await expectRecovery();
   });
 
+  it('keep their locks while blocked, although the balancer first sends their threads to a follower', async () => {
+    await connectFleet();
+    await makeLeader(cluster, 'n1', 'c');
+    await cluster.advance(4000);
+    for (const name of fleet.names) cluster.processOf(name).blockEventLoop();
+    backends = ['n2'];
+    await cluster.advance(5100);
+    backends = ['n1'];
+    await cluster.advance(30_000);
+    for (const name of fleet.names) cluster.processOf(name).resume();
+    await expectRecovery();
+  });
+
   it('reach a leader that their node cannot reach', async () => {
     await connectFleet();
     await makeLeader(cluster, 'n3', 'c', 's0');
