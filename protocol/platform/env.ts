@@ -81,8 +81,12 @@ export interface TrustSettings {
   readonly ca: string;
   /** If true, `ca` has an intermediate certificate without its root. */
   readonly allowPartialTrustChain?: boolean;
-  /** The client's secrets, each with the ID of its CA in hexadecimal. */
-  readonly secrets?: readonly { readonly authority: string; readonly text: string }[];
+  /** The client's secrets, each with the ID of its CA in hexadecimal, and that CA as PEM once a node has sent it. */
+  readonly secrets?: readonly {
+    readonly authority: string;
+    readonly text: string;
+    readonly anchor?: string | undefined;
+  }[];
 }
 
 /** The credentials with which a client authenticates. */

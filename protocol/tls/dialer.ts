@@ -6,6 +6,10 @@
  * rotation, nodes present different certificates. Each secret is sent only to a node that its own CA has certified, so
  * an attacker with the old key never receives the new secret.
  *
+ * Nodes usually share one certificate, so a client that dials several at once reconnects to only one of them. Even an
+ * unverified TLS handshake proves that the server has its certificate's key. The other connections therefore stay
+ * silent until that same certificate has been verified, and are then used.
+ *
  * The keepalive thread receives these functions as source text, so they must use only their arguments.
  */
 import type { X509Certificate as Certificate, createHash as createHashFunction } from 'node:crypto';
@@ -36,6 +40,8 @@ export interface DialerModules {
 export interface DialHandlers {
   /** Called when a TCP handshake is complete. One dial can open several connections. */
   established?(): void;
+  /** Called with the certificate, as PEM, that has the key of a secret's CA. */
+  discovered?(authority: string, anchor: string): void;
   /** Called when the node is verified, so that `secret` can be sent to it. */
   open(socket: tlsModule.TLSSocket, secret: string | undefined): void;
   failed(error: Error | null): void;
@@ -51,11 +57,15 @@ export type Dial = (
 export function createDialer({ tls, X509Certificate, createHash, anchorPem }: DialerModules): Dial {
   const CHAIN_LENGTH_MAX = 10;
   const CACHE_ENTRIES_MAX = 256;
+  /** How long a connection waits for the verification at another node, which can have failed in the meantime. */
+  const VERIFICATION_WAIT_MS_MAX = 500;
   const minVersion = 'TLSv1.3';
   /** TLS contexts by the key ID of their trust anchor. `lastKeyIds` has each address's most recent anchor. */
   const contextsByKeyId = new Map<string, tlsModule.SecureContext>();
   const lastKeyIds = new Map<string, string>();
   const contextsByCa = new Map<string, tlsModule.SecureContext>();
+  /** The most recent reconnect that verifies a certificate. `claim` has the name, the anchor and the fingerprint. */
+  let lastVerification: { readonly claim: string; readonly isVerified: Promise<boolean> } | undefined;
 
   function addToCache<V>(cache: Map<string, V>, key: string, value: V): V {
     if (cache.size >= CACHE_ENTRIES_MAX) cache.clear();
@@ -67,6 +77,13 @@ export function createDialer({ tls, X509Certificate, createHash, anchorPem }: Di
   function keyIdOf({ publicKey }: Certificate): string {
     const key = publicKey.export({ type: 'spki', format: 'der' });
     return createHash('sha256').update(key).digest('hex').slice(0, 32);
+  }
+
+  function addAnchor(anchor: Certificate): tlsModule.SecureContext {
+    const isPartial = anchor.issuer !== anchor.subject || !anchor.verify(anchor.publicKey);
+    const pem = isPartial ? anchorPem(anchor) : anchor.toString();
+    const context = tls.createSecureContext({ minVersion, ca: pem, allowPartialTrustChain: isPartial });
+    return addToCache(contextsByKeyId, keyIdOf(anchor), context);
   }
 
   /** A copy of `readPeerChain`, because `createDialer` cannot use imports. */
@@ -91,10 +108,10 @@ export function createDialer({ tls, X509Certificate, createHash, anchorPem }: Di
     let activeSocket: tlsModule.TLSSocket;
     let isCancelled = false;
 
-    /** If `onOpen` returns false, the connection is closed. */
+    /** `decide` keeps or closes the connection, and returns true if it is kept. Only its first call has an effect. */
     function connect(
       options: tlsModule.ConnectionOptions,
-      onOpen: (socket: tlsModule.TLSSocket) => boolean,
+      onOpen: (socket: tlsModule.TLSSocket, decide: (isKept: boolean) => boolean) => void,
       onClose: (error: Error | null) => void,
     ): void {
       const socket = tls.connect({ ...endpoint, ...options, servername: name, minVersion });
@@ -108,10 +125,14 @@ export function createDialer({ tls, X509Certificate, createHash, anchorPem }: Di
         if (!isKept) (isCancelled ? handlers.failed : onClose)(failure);
       });
       socket.once('connect', () => handlers.established?.());
-      socket.once('secureConnect', () => {
-        isKept = onOpen(socket);
-        if (!isKept) socket.destroySoon();
-      });
+      socket.once('secureConnect', () =>
+        onOpen(socket, (shouldKeep) => {
+          if (isKept || !socket.writable) return false;
+          isKept = shouldKeep;
+          if (!isKept) socket.destroySoon();
+          return isKept;
+        }),
+      );
     }
 
     function connectVerified(
@@ -126,21 +147,40 @@ export function createDialer({ tls, X509Certificate, createHash, anchorPem }: Di
               code: 'ERR_FOREIGN_NAME',
             })
           : undefined;
-      const onOpen = (socket: tlsModule.TLSSocket) => {
-        handlers.open(socket, chooseSecret(socket));
-        return true;
+      const onOpen = (socket: tlsModule.TLSSocket, decide: (isKept: boolean) => boolean) => {
+        if (decide(true)) handlers.open(socket, chooseSecret(socket));
       };
       connect({ secureContext, checkServerIdentity, rejectUnauthorized: true }, onOpen, onClose);
     }
 
     function discoverAnchor(): void {
+      const earlierVerification = lastVerification;
       let anchor: Certificate | undefined;
       let issuer: string | undefined;
-      const onOpen = (socket: tlsModule.TLSSocket) => {
+      let reportVerified = (_fingerprint: string | undefined) => {};
+      const onOpen = (socket: tlsModule.TLSSocket, decide: (isKept: boolean) => boolean) => {
         const chain = readPeerChain(socket);
         anchor = chain.find((cert) => secretFor(keyIdOf(cert)) !== undefined);
         issuer = chain.at(-1)?.subject?.replaceAll('\n', ', ') ?? 'no name';
-        return false;
+        if (anchor === undefined) return void decide(false);
+        const id = keyIdOf(anchor);
+        const fingerprint = chain[0]?.fingerprint256;
+        const claim = `${name} ${id} ${fingerprint}`;
+        // A verification from before this connection does not count, because the certificate can have expired since.
+        if (lastVerification === earlierVerification || lastVerification?.claim !== claim) {
+          const isVerified = new Promise<boolean>((resolve) => {
+            reportVerified = (verified) => resolve(verified !== undefined && verified === fingerprint);
+          });
+          lastVerification = { claim, isVerified };
+          return void decide(false);
+        }
+        socket.setTimeout(VERIFICATION_WAIT_MS_MAX, () => decide(false));
+        void lastVerification.isVerified.then((isVerified) => {
+          socket.setTimeout(0);
+          if (!decide(isVerified)) return;
+          addToCache(lastKeyIds, address, id);
+          handlers.open(socket, secretFor(id));
+        });
       };
       connect({ rejectUnauthorized: false }, onOpen, (error) => {
         if (anchor === undefined) {
@@ -152,12 +192,16 @@ export function createDialer({ tls, X509Certificate, createHash, anchorPem }: Di
           return;
         }
         const id = keyIdOf(anchor);
-        const isPartial = anchor.issuer !== anchor.subject || !anchor.verify(anchor.publicKey);
-        const pem = isPartial ? anchorPem(anchor) : anchor.toString();
-        const context = tls.createSecureContext({ minVersion, ca: pem, allowPartialTrustChain: isPartial });
-        addToCache(contextsByKeyId, id, context);
         addToCache(lastKeyIds, address, id);
-        connectVerified(context, () => secretFor(id), handlers.failed);
+        handlers.discovered?.(id, anchor.toString());
+        const chooseSecret = (socket: tlsModule.TLSSocket) => {
+          reportVerified(socket.getPeerCertificate().fingerprint256);
+          return secretFor(id);
+        };
+        connectVerified(addAnchor(anchor), chooseSecret, (failure) => {
+          reportVerified(undefined);
+          handlers.failed(failure);
+        });
       });
     }
 
@@ -169,6 +213,8 @@ export function createDialer({ tls, X509Certificate, createHash, anchorPem }: Di
         secretFor(readPeerChain(socket).map(keyIdOf).find(secretFor)) ?? secrets[0]?.text;
       connectVerified(context, chooseSecret, handlers.failed);
     } else {
+      for (const { authority, anchor } of secrets)
+        if (anchor !== undefined && !contextsByKeyId.has(authority)) addAnchor(new X509Certificate(anchor));
       const candidates = [lastKeyIds.get(address), ...secrets.map(({ authority }) => authority)];
       const id = candidates.find(
         (candidate) => contextsByKeyId.has(candidate ?? '') && secretFor(candidate) !== undefined,

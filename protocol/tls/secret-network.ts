@@ -21,6 +21,8 @@ export class SecretNetwork implements Network {
   readonly identity: ClientIdentity;
   readonly #store: SecretStore;
   readonly #explicitTrust: TrustOptions | null;
+  /** The discovered CA certificates by key ID, which spare the keepalive thread its own discovery. */
+  readonly #anchors = new Map<string, string>();
   readonly #dial = createDialer({ tls, X509Certificate, createHash, anchorPem });
 
   /** `ca`: PEM certificates to trust instead of the CA that the secret identifies. @throws ConcordError INVALID */
@@ -50,6 +52,7 @@ export class SecretNetwork implements Network {
         handlers.open(secret === undefined ? undefined : Buffer.from(secret));
       },
       established: () => handlers.established?.(),
+      discovered: (authority, anchor) => this.#anchors.set(authority, anchor),
       failed: close,
     });
     const deferred = new DeferredSocket(address, cancel);
@@ -62,7 +65,10 @@ export class SecretNetwork implements Network {
 
   #currentTrust(): TrustSettings {
     const { current } = this.#store;
-    const secrets = current.map(({ authorityId, text }) => ({ authority: authorityId.toString('hex'), text }));
+    const secrets = current.map(({ authorityId, text }) => {
+      const authority = authorityId.toString('hex');
+      return { authority, text, anchor: this.#anchors.get(authority) };
+    });
     return { name: current[0].tls_name, ca: '', ...this.#explicitTrust, secrets };
   }
 }

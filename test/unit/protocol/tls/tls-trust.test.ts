@@ -1,4 +1,7 @@
 /** Tests which nodes a peer, a client and the keepalive thread trust, and which secret a client sends to each node. */
+import { once } from 'node:events';
+import net from 'node:net';
+import { pipeline } from 'node:stream';
 import tls from 'node:tls';
 import { Worker } from 'node:worker_threads';
 import { expect } from 'chai';
@@ -129,6 +132,76 @@ describe('trust in certificate authorities', () => {
       expect(await Promise.all([handshake(client, first), handshake(client, second)])).to.deep.equal([older, newer]);
     rotatingNode.setCredentials(parseCredentials(newRoot.issueNodeCertificate(TLS_NAME)));
     for (const client of clients) expect(await handshake(client, first)).to.equal(newer);
+  });
+
+  describe('of a client without `ca` that dials several nodes at once', () => {
+    const secret = secretFor(root);
+    const dialAll = (addresses: readonly string[], client = new SecretNetwork(secret)) =>
+      Promise.all(addresses.map((address) => handshake(client, address)));
+    const servers: net.Server[] = [];
+    const sockets: net.Socket[] = [];
+    afterEach(() => {
+      for (const server of servers.splice(0)) server.close();
+      for (const socket of sockets.splice(0)) socket.destroy();
+    });
+
+    /** Returns a proxy that sends each connection to the next of `targets`, or ignores it if there is none left. */
+    async function route(delay_ms: number, ...targets: string[]): Promise<string> {
+      const server = net.createServer((socket) => {
+        sockets.push(socket.on('error', () => {}));
+        const [host, port] = targets.shift()?.split(':') ?? [];
+        const forward = () => pipeline(socket, net.connect(Number(port), host), socket, () => {});
+        if (host !== undefined) setTimeout(forward, delay_ms);
+      });
+      servers.push(server.listen(0, '127.0.0.1'));
+      await once(server, 'listening');
+      return `127.0.0.1:${(server.address() as net.AddressInfo).port}`;
+    }
+
+    /** A server whose certificate chains to the secret's CA, but must not be trusted. */
+    async function listenWith({ cert, key }: PemFiles): Promise<string> {
+      const server = tls.createServer({ cert: cert + root.ca, key }, (socket) =>
+        socket.on('error', () => {}).pipe(socket),
+      );
+      servers.push(server.listen(0, '127.0.0.1'));
+      await once(server, 'listening');
+      return `127.0.0.1:${(server.address() as net.AddressInfo).port}`;
+    }
+
+    it('reconnects to only one of the nodes that share a certificate', async () => {
+      const node = await listen(peer(root.issueNodeCertificate(TLS_NAME)));
+      const addresses = await Promise.all([0, 0, 0].map((delay_ms) => route(delay_ms, node, node)));
+      expect(await dialAll(addresses)).to.deep.equal([secret, secret, secret]);
+      expect(sockets).to.have.length(4);
+    });
+
+    it('sends no secret to servers that share an invalid certificate', async () => {
+      for (const files of [root.issueNodeCertificate('other'), root.issueNodeCertificate(TLS_NAME, EXPIRED_VALIDITY)]) {
+        const address = await listenWith(files);
+        expect(await dialAll([address, address, address])).to.deep.equal(['refused', 'refused', 'refused']);
+      }
+    });
+
+    it('sends no secret to a server with an invalid certificate beside a verified node', async () => {
+      const node = await listen(peer(root.issueNodeCertificate(TLS_NAME)));
+      const expired = await listenWith(root.issueNodeCertificate(TLS_NAME, EXPIRED_VALIDITY));
+      expect(await dialAll([node, await route(50, expired, expired)])).to.deep.equal([secret, 'refused']);
+    });
+
+    it('sends no secret to a server whose certificate was replaced by a valid one before the reconnect', async () => {
+      const node = await listen(peer(root.issueNodeCertificate(TLS_NAME)));
+      const expired = await listenWith(root.issueNodeCertificate(TLS_NAME, EXPIRED_VALIDITY));
+      const addresses = [await route(0, expired, node), await route(50, expired, expired)];
+      expect(await dialAll(addresses)).to.deep.equal([secret, 'refused']);
+    });
+
+    it('connects to the other nodes if the first node freezes before the reconnect', async () => {
+      const node = await listen(peer(root.issueNodeCertificate(TLS_NAME)));
+      const client = new SecretNetwork(secret);
+      const [freezing, other] = [await route(0, node), await route(50, node, node)];
+      void handshake(client, freezing);
+      expect(await handshake(client, other)).to.equal(secret);
+    });
   });
 
   it('stops trusting a CA when its secret is removed from the secret source', async () => {
