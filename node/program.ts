@@ -8,17 +8,10 @@ import { lockDirectory } from '../protocol/platform/directory-lock.js';
 import { probePort } from '../protocol/platform/probe-port.js';
 import { realEnv } from '../protocol/platform/real-env.js';
 import type { NodeState } from '../protocol/schema/node-state.js';
-import { readStoredTlsName } from '../protocol/tls/certificate-files.js';
 import { describeExpiring } from '../protocol/tls/chain.js';
-import { type Credentials, extractCertificates, listDnsNames } from '../protocol/tls/credentials.js';
+import type { Credentials } from '../protocol/tls/credentials.js';
 import { DEFAULT_CACHE_SETTINGS } from './cache/node-cache.js';
-import {
-  formatConfig,
-  type NodeConfig,
-  type ResolvedConfig,
-  readHostEnvironment,
-  resolveConfig,
-} from './config/config.js';
+import { formatConfig, type ResolvedConfig, readHostEnvironment, resolveConfig } from './config/config.js';
 import { exitCodeOf, NODE_EXIT, TransientConfigError } from './config/exit-codes.js';
 import { createFaultyEnvironment } from './faults/injection.js';
 import { type NodeLog, openNodeLog } from './monitoring/log.js';
@@ -181,6 +174,7 @@ async function main(args: readonly string[]): Promise<void> {
       onNameNotStored: (error) => log.event('certificate name not stored', { error: error.message }),
     });
     process.on('SIGHUP', () => void certificate.reload());
+    await certificate.preferName(await (await import('./startup/tls-name.js')).askForTlsName(config, credentials));
     return { network, certificate };
   };
   const onLockResult = async (isAcquired: boolean) => {
@@ -196,7 +190,7 @@ async function main(args: readonly string[]): Promise<void> {
         printError(`concord-node ${config.id}: cannot serve /metrics, /healthz and /readyz yet: ${error.message}`);
       });
     }
-    const tls = credentials && (await setUpTls(await withClusterTlsName(config, credentials)));
+    const tls = credentials && (await setUpTls(credentials));
     let env = createRealEnvironment(tls);
     if (config.rejoin) {
       config = await (await import('./startup/rejoin.js')).resolveRejoin(env, config);
@@ -244,6 +238,7 @@ async function main(args: readonly string[]): Promise<void> {
       if (restored === null) checkOrigin(config);
       else {
         recordOrigin(config);
+        await tls?.certificate.preferName(restored.tlsName);
         log.event('backup restored', {
           from,
           ...(restored.missingFiles ? { missing_files: restored.missingFiles } : {}),
@@ -276,14 +271,6 @@ function readState(runner: NodeRunner | null): NodeState | undefined {
     runner?.node?.reportException('the report to the terminal', error);
     return undefined;
   }
-}
-
-/** The order of a certificate's names means nothing, so a node that has to choose one follows its cluster. */
-async function withClusterTlsName(config: NodeConfig, credentials: Credentials): Promise<Credentials> {
-  const names = extractCertificates(credentials.cert).slice(0, 1).flatMap(listDnsNames);
-  if (names.length < 2 || config.tls_name !== '' || readStoredTlsName(config.data) !== '') return credentials;
-  const name = await (await import('./startup/tls-name.js')).askForTlsName(config, credentials, names);
-  return name === '' ? credentials : ((await readCertificates({ ...config, tls_name: name })) ?? credentials);
 }
 
 function describeCertificate(credentials: Credentials): string {

@@ -6,6 +6,7 @@ import { encode } from '../../protocol/encoding/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { shardGroupNames } from '../../protocol/schema/shards.js';
+import { readStoredTlsName } from '../../protocol/tls/certificate-files.js';
 import { listFileRoots } from '../checkpoints/backup-exporter.js';
 import type { LogPosition } from '../engine/service.js';
 import type { Environment } from '../environment/environment.js';
@@ -98,6 +99,8 @@ export class ClusterRecovery {
     const writer = new BackupWriter();
     const [coordination, ...shards] = this.groups as [ReplayedGroup, ...ReplayedGroup[]];
     yield writer.begin(this.cluster, shards.length + this.missingShards.length);
+    const tlsName = readStoredTlsName(coordination.survivor.directory);
+    if (tlsName !== '') yield writer.addTlsName(tlsName);
     for (const shard of this.missingShards) yield writer.addMissingShard(shard);
     for (const { group, survivor, metadata } of [...shards, coordination]) {
       yield writer.add(RECORD_KIND.group, encode([group, encodeCheckpointMetadata(metadata)]));

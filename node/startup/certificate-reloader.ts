@@ -20,6 +20,7 @@ import {
   CertificateTimeError,
   type Credentials,
   extractCertificates,
+  isIssuedFor,
   type PemFiles,
   parseCredentials,
 } from '../../protocol/tls/credentials.js';
@@ -123,6 +124,16 @@ export class CertificateReloader implements ActiveCertificate {
   /** Checks the certificate files now. Never rejects. */
   reload(): Promise<void> {
     return this.#enqueue(() => this.#reloadNow());
+  }
+
+  /** Expects `name` from now on, if the certificate has it and the setting `tls_name` does not choose a name. */
+  preferName(name: string): Promise<void> {
+    return this.#enqueue(async () => {
+      const { credentials } = this.#network;
+      const [leaf] = extractCertificates(credentials.cert);
+      if (this.#paths.tls_name === '' && name !== '' && leaf !== undefined && isIssuedFor(leaf, name))
+        this.#network.setCredentials({ ...credentials, name });
+    });
   }
 
   /** Stores the name for later starts. Called only for a member, so that a wrong first certificate can be replaced. */

@@ -6,6 +6,7 @@ import {
   decodeClusterRecord,
   decodeMissingShard,
   decodeStartTimeMs,
+  decodeTlsName,
   RECORD_KIND,
 } from '../../protocol/backup/backup-format.js';
 import { decode } from '../../protocol/encoding/codec.js';
@@ -74,6 +75,8 @@ export interface RestoreResult {
   readonly missingFiles: number;
   /** When the backup began, in ms since 1970, or null if it has no timestamp. */
   readonly date: number | null;
+  /** The name that the secrets of the restored users expect in a certificate, or '' if the backup has none. */
+  readonly tlsName: string;
   readonly bytes: number;
 }
 
@@ -128,13 +131,14 @@ export async function restoreBackup(env: Environment, options: RestoreOptions): 
     }
     await fromCallback<void>((done) => writeIdentity(files, data, identity, done));
     const { missingFiles } = contents;
-    return { users, missingShards: summary.missingShards, missingFiles, date: summary.date, bytes: source.bytes };
+    const { missingShards, date, tlsName } = summary;
+    return { users, missingShards, missingFiles, date, tlsName, bytes: source.bytes };
   } finally {
     await source.close();
   }
 }
 
-interface BackupSummary extends Pick<RestoreResult, 'missingShards' | 'date'> {
+interface BackupSummary extends Pick<RestoreResult, 'missingShards' | 'date' | 'tlsName'> {
   readonly shards: number;
   readonly coordination: CheckpointMetadata;
 }
@@ -143,12 +147,14 @@ interface BackupSummary extends Pick<RestoreResult, 'missingShards' | 'date'> {
 async function verifyArchive(source: BackupSource): Promise<BackupSummary> {
   let shards: number | undefined;
   let date: number | null = null;
+  let tlsName = '';
   let lastGroup: ReturnType<typeof decodeGroupRecord> | undefined;
   const groups: string[] = [];
   const missingShards: string[] = [];
   for await (const record of source.records()) {
     shards ??= decodeClusterRecord(record).shards;
     if (record.kind === RECORD_KIND.date) date = decodeStartTimeMs(record);
+    if (record.kind === RECORD_KIND.tlsName) tlsName = decodeTlsName(record);
     if (record.kind === RECORD_KIND.missing) missingShards.push(decodeMissingShard(record));
     if (record.kind !== RECORD_KIND.group) continue;
     lastGroup = decodeGroupRecord(record);
@@ -162,7 +168,7 @@ async function verifyArchive(source: BackupSource): Promise<BackupSummary> {
     !expected.every((group) => present.includes(group))
   )
     throw source.createError('the backup is incomplete: some Raft groups are missing', { cause: 'archive' });
-  return { shards: shards ?? 0, coordination: lastGroup.metadata, missingShards, date };
+  return { shards: shards ?? 0, coordination: lastGroup.metadata, missingShards, date, tlsName };
 }
 
 /** Returns the identity of a node that has just bootstrapped a single-node cluster. */

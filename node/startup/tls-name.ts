@@ -1,7 +1,8 @@
 /** Asks the cluster for its TLS name, for a node that has not stored one and whose certificate has several names. */
 import { connect } from '../../protocol/client/index.js';
 import { realEnv } from '../../protocol/platform/real-env.js';
-import type { Credentials } from '../../protocol/tls/credentials.js';
+import { readStoredTlsName } from '../../protocol/tls/certificate-files.js';
+import { type Credentials, extractCertificates, listDnsNames } from '../../protocol/tls/credentials.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
 import type { NodeConfig } from '../config/config.js';
 import { realFileSystem } from '../environment/real-file-system.js';
@@ -12,12 +13,10 @@ import { CONNECT_TIMEOUT_MS, fromCallback } from './join.js';
 /** Short, because the members may be waiting for this node, to bootstrap or to regain their quorum. */
 const QUERY_TIMEOUT_MS = 3000;
 
-/** Returns the name that a member reports, or '' if none does. `names` are the names in this node's certificate. */
-export async function askForTlsName(
-  config: NodeConfig,
-  credentials: Credentials,
-  names: readonly string[],
-): Promise<string> {
+/** Returns the name that a member reports. Returns '' if none does, or if this node has no choice to make. */
+export async function askForTlsName(config: NodeConfig, credentials: Credentials): Promise<string> {
+  const names = extractCertificates(credentials.cert).slice(0, 1).flatMap(listDnsNames);
+  if (names.length < 2 || config.tls_name !== '' || readStoredTlsName(config.data) !== '') return '';
   // The start reports an unreadable identity later.
   const identity = await fromCallback<Identity | null>((done) => readIdentity(realFileSystem, config.data, done)).catch(
     () => null,

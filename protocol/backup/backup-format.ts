@@ -31,6 +31,8 @@ export const RECORD_KIND = {
   date: 6,
   /** MessagePack of [name of a shard that the backup lacks]. */
   missing: 7,
+  /** MessagePack of [name in the cluster's certificates and secrets]. Absent without TLS, and up to release 0.9.0. */
+  tlsName: 8,
 } as const;
 
 export interface BackupRecord {
@@ -50,6 +52,8 @@ const COMPRESSION_MAGIC = { gzip: '1f8b', zstd: '28b52ffd', xz: 'fd377a585a00' }
 
 const CLUSTER_RECORD_SCHEMA = tuple(text(LIMITS.name_length_max), u32);
 const DATE_RECORD_SCHEMA = tuple(u53);
+/** A DNS name has at most 253 characters. */
+const TLS_NAME_SCHEMA = tuple(text(253));
 const MISSING_SHARD_SCHEMA = tuple(text(LIMITS.group_length_max));
 
 export interface BackupContents {
@@ -114,6 +118,10 @@ export class BackupWriter {
 
   addDate(unix_ms: number): Buffer {
     return this.add(RECORD_KIND.date, encode([unix_ms]));
+  }
+
+  addTlsName(name: string): Buffer {
+    return this.add(RECORD_KIND.tlsName, encode([name]));
   }
 
   addMissingShard(shard: string): Buffer {
@@ -192,6 +200,10 @@ function readClusterName(header: Buffer): string {
 
 export function decodeStartTimeMs({ body }: BackupRecord): number {
   return DATE_RECORD_SCHEMA.check(decode(body))[0];
+}
+
+export function decodeTlsName({ body }: BackupRecord): string {
+  return TLS_NAME_SCHEMA.check(decode(body))[0];
 }
 
 export function decodeMissingShard({ body }: BackupRecord): string {

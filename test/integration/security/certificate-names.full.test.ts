@@ -114,6 +114,23 @@ describe('the name in the certificates of a cluster', () => {
     await waitForName('n2', NAME);
   });
 
+  for (const source of ['backup', 'recovery'])
+    it(`takes the name from a ${source}, if the restored node has a reordered certificate`, async () => {
+      install(NAME, OTHER);
+      await start(1);
+      const secret = issueSecret('write', 'all');
+      const [node, file] = [cluster.node('n1'), join(directory, 'backup')];
+      if (source === 'backup') expect(run(CLI_PROGRAM, 'backup', file)).to.include({ status: 0 });
+      await node.stop();
+      if (source === 'recovery')
+        expect(run(NODE_PROGRAM, 'recover', '--output', file, node.plan.data)).to.include({ status: 0 });
+      rmSync(node.plan.data, { recursive: true });
+      install(OTHER, NAME);
+      await node.start({ flags: [...node.plan.flags, '--from', file] });
+      await waitForName('n1', NAME);
+      await expectAccess(secret);
+    });
+
   it('stores no name before the node is a member, so that a wrong first certificate can be replaced', async () => {
     install(OTHER);
     const flags = Object.entries(pemPathsIn(directory)).flatMap(([setting, path]) => [`--${setting}`, path]);

@@ -82,6 +82,8 @@ export class ClusterBackupReader {
     const shards = this.#cluster.groups.filter((group) => group !== COORDINATION_GROUP);
     yield this.#count(this.#writer.begin(identity, shards.length));
     yield this.#count(this.#writer.addDate(this.#takenAt));
+    const { secretTemplate } = this.#call;
+    if (secretTemplate !== null) yield this.#count(this.#writer.addTlsName(secretTemplate.tls_name));
     for (const shard of shards) {
       for await (const record of this.#readGroup(shard, [])) yield this.#count(this.#writer.add(...record));
       if (this.missingShards.includes(shard)) yield this.#count(this.#writer.addMissingShard(shard));
