@@ -61,8 +61,8 @@ export class FaultySocket implements Socket {
   accept(socket: Socket, createOwner: (socket: Socket) => SocketHandlers): SocketHandlers {
     this.#socket = socket;
     this.#isAccepting = true;
-    // Both change during the TLS handshake.
-    Object.defineProperties(this, { certified: { get: () => socket.certified }, waits: { get: () => socket.waits } });
+    // It changes during the TLS handshake.
+    Object.defineProperty(this, 'certified', { get: () => socket.certified });
     this.#owner = createOwner(this);
     return this.#createHandlers(this.#owner);
   }
@@ -143,6 +143,7 @@ export class FaultySocket implements Socket {
   #createHandlers(owner: SocketHandlers): SocketHandlers {
     return {
       open: (secret) => owner.open(secret),
+      queued: (isQueued) => owner.queued?.(isQueued),
       established: () => owner.established?.(),
       resolving: (isResolving) => owner.resolving?.(isResolving),
       data: (chunk) => {

@@ -356,6 +356,7 @@ function addClientMetrics(metrics: MetricsRegistry, network: NodeNetwork): void 
   metrics.addWithLimit('slow_request_bytes', {}, reading.max + paused.max, () => reading.used + paused.used);
   metrics.add('logins_failed_total', {}, () => network.failedLogins);
   metrics.add('connections_turned_away_total', {}, () => network.rejectedConnections);
+  metrics.add('tls_handshakes_skipped_total', {}, () => network.skippedHandshakes);
   metrics.add('client_connections_led', {}, () => network.proxy.size);
   metrics.add('client_connections_total', {}, () => clients.openedCount);
   metrics.add('client_received_bytes_total', {}, () => traffic.receivedBytes);

@@ -116,7 +116,11 @@ export class NodeNetwork {
     this.peers = this.members.peers;
     const countPeers = () => this.peers.ids().length;
     this.slots = new ConnectionSlots(options, env.process?.descriptors_max, countPeers);
-    this.#handshakes = new PendingHandshakes(this.handshakes_max, (remote) => this.peers.isMemberHost(remote));
+    this.#handshakes = new PendingHandshakes(
+      this.handshakes_max,
+      (remote) => this.peers.isMemberHost(remote),
+      () => env.scheduler.now(),
+    );
     this.#idleTimeout = new IdleTimeout(env.scheduler, () => this.clients.all());
     this.proxy = new ClientProxy(env);
   }
@@ -133,6 +137,10 @@ export class NodeNetwork {
 
   get pendingHandshakes(): number {
     return this.#handshakes.size;
+  }
+
+  get skippedHandshakes(): number {
+    return this.#handshakes.skippedCount;
   }
 
   /** At this number of pending handshakes, a new connection evicts the oldest. */
@@ -313,7 +321,11 @@ export class NodeNetwork {
       releaseSlot?.();
       handlers.close(error);
     };
-    return { ...handlers, close };
+    const queued = (isQueued: boolean) => {
+      this.#handshakes.setQueued(socket, isQueued);
+      handlers.queued?.(isQueued);
+    };
+    return { ...handlers, close, queued };
   }
 
   #reportRefusal(error: ConcordError): ConcordError {

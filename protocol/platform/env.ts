@@ -31,6 +31,8 @@ export interface SocketHandlers {
   established?(): void;
   /** The DNS lookup for an outgoing connection has started (true) or ended (false). */
   resolving?(isResolving: boolean): void;
+  /** The TLS handshake of an accepted connection waits until this node has time for it (true), or starts (false). */
+  queued?(isQueued: boolean): void;
   /** Receives incoming bytes. `chunk` is overwritten after the call, so copy any data that must be retained. */
   data(chunk: Buffer): void;
   /** The send buffer has emptied after a `write` that returned false. */
@@ -46,8 +48,6 @@ export interface Socket {
    * Absent without TLS, in which case there is no authentication.
    */
   readonly certified?: boolean;
-  /** For an accepted socket: true while its TLS handshake is queued until this node has time for it. */
-  readonly waits?: boolean;
   /** The IP address of this end, or '' while the socket is not connected. Absent if the network cannot know it. */
   localHost?(): string;
   /** The number of bytes that `write` has accepted but not yet passed to the operating system. */

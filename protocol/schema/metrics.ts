@@ -390,6 +390,11 @@ export const METRICS = {
     [],
     'New connections closed immediately because too many other connections had not finished their handshake.',
   ),
+  tls_handshakes_skipped_total: counter(
+    'connections',
+    [],
+    'Connections that closed while their TLS handshake was queued, usually because the client gave up on a busy node.',
+  ),
   client_connections_led: gauge(
     'connections',
     [],
@@ -440,7 +445,7 @@ export const METRICS = {
   connections_silent: limitedGauge(
     'connections',
     [],
-    'Connections that have not yet sent the first message of the handshake (hello). At the limit, the oldest is closed.',
+    'Connections that have not yet sent the first message of the handshake (hello). At the limit, an idle one is closed.',
   ),
 } as const satisfies Record<string, MetricDeclaration<MetricKind, string>>;
 

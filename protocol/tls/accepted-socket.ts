@@ -8,7 +8,6 @@ import { forwardSocketEvents, wrapSocket } from '../platform/real-env.js';
 export class AcceptedSocket extends DeferredSocket {
   /** True if the other end presented a node certificate of this cluster. Set before the first event. */
   certified = false;
-  waits = false;
   readonly #tcpSocket: net.Socket;
   #handlers: SocketHandlers | null = null;
   #isSecured = false;

@@ -17,6 +17,8 @@ import { HandshakeQueue } from './handshake-queue.js';
 
 const TLS_FIRST_BYTE = 0x16;
 const PLAINTEXT_FIRST_BYTE = 0x00;
+/** The size of a TLS record. A queued socket that has sent more is not read until its handshake starts. */
+const HELD_BYTES_MAX = 16_384;
 const TLS_VERSION = { minVersion: 'TLSv1.3' } as const;
 
 /** A node's TLS network. Open connections are unaffected if its certificate is replaced. */
@@ -76,7 +78,7 @@ export class TlsNetwork implements Network {
     ...[address, accept, done, hasPriority = () => false, publicFeatures = () => []]: Parameters<Network['listen']>
   ): void {
     const acceptedByRemote = new Map<string, AcceptedSocket>();
-    const queue = new HandshakeQueue();
+    const queue = new HandshakeQueue(() => performance.now());
     const server = tls.createServer(tlsServerOptions(this.#credentials));
     server.on('secureConnection', (socket) => {
       const remote = remoteAddressOf(socket);
@@ -101,19 +103,18 @@ export class TlsNetwork implements Network {
       tcpSocket.once('close', () => {
         if (acceptedByRemote.get(remote) === socket) acceptedByRemote.delete(remote);
       });
-      socket.setHandlers(accept(socket));
+      const handlers = accept(socket);
+      socket.setHandlers(handlers);
       // The handshake starts when data arrives. A non-TLS client instead gets a readable, unencrypted error.
       tcpSocket.once('readable', () => {
         const firstBytes: Buffer | null = tcpSocket.read();
         if (firstBytes === null) return;
         if (firstBytes[0] === TLS_FIRST_BYTE) {
-          tcpSocket.unshift(firstBytes);
-          socket.waits = true;
-          const startHandshake = () => {
-            socket.waits = false;
-            if (!tcpSocket.destroyed) server.emit('connection', tcpSocket);
-          };
-          queue.add(startHandshake, hasPriority(remote));
+          handlers.queued?.(true);
+          queueHandshake(tcpSocket, firstBytes, queue, hasPriority(remote), () => {
+            handlers.queued?.(false);
+            server.emit('connection', tcpSocket);
+          });
         } else if (firstBytes[0] === PLAINTEXT_FIRST_BYTE) tcpSocket.end(encodeTlsNeeded(publicFeatures()));
         else tcpSocket.destroy();
       });
@@ -127,6 +128,35 @@ export class TlsNetwork implements Network {
       done(error, listener && { ...listener, close });
     });
   }
+}
+
+/**
+ * Calls `start` in the socket's turn, unless its client has closed it by then. A stream reports its end only after all
+ * data has been read, so the bytes are held outside the socket meanwhile.
+ */
+function queueHandshake(
+  tcpSocket: net.Socket,
+  firstBytes: Buffer,
+  queue: HandshakeQueue,
+  hasPriority: boolean,
+  start: () => void,
+): void {
+  let held = firstBytes;
+  const hold = () => {
+    const bytes: Buffer | null = held.length < HELD_BYTES_MAX ? tcpSocket.read() : null;
+    if (bytes !== null) held = Buffer.concat([held, bytes]);
+  };
+  const withdraw = queue.add(() => {
+    tcpSocket.off('readable', hold).off('end', skip).off('close', skip);
+    if (tcpSocket.destroyed) return;
+    tcpSocket.unshift(held);
+    start();
+  }, hasPriority);
+  const skip = () => {
+    withdraw();
+    tcpSocket.destroy();
+  };
+  tcpSocket.on('readable', hold).once('end', skip).once('close', skip);
 }
 
 function hexKeyIdOf(certificate: X509Certificate): string {

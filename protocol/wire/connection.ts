@@ -170,9 +170,9 @@ export class Connection {
   ): SocketHandlers {
     const connection = new Connection(scheduler, handlers);
     const timeoutMessage = `no hello message received within ${LIMITS.hello_ms_max} ms`;
-    connection.#timeoutTimer = startDeadline(scheduler, LIMITS.hello_ms_max, () =>
-      connection.refuse('HELLO_EXPECTED', timeoutMessage),
-    );
+    const startTimeout = () =>
+      startDeadline(scheduler, LIMITS.hello_ms_max, () => connection.refuse('HELLO_EXPECTED', timeoutMessage));
+    connection.#timeoutTimer = startTimeout();
     connection.#onFirstMessage = (firstMessage) => {
       const hello = parseHello(firstMessage);
       connection.#sendHelloResponse = (response) => {
@@ -190,7 +190,15 @@ export class Connection {
     };
     connection.#socket = socket;
     connection.#state = 'greeting';
-    return connection.#createSocketHandlers(() => {});
+    return {
+      ...connection.#createSocketHandlers(() => {}),
+      // The other side is not to blame for the time in this node's queue, and must keep its place there.
+      queued: (isQueued) => {
+        if (connection.#state !== 'greeting') return;
+        connection.#timeoutTimer?.cancel();
+        if (!isQueued) connection.#timeoutTimer = startTimeout();
+      },
+    };
   }
 
   get remote(): string {

@@ -197,7 +197,15 @@ describe('user authentication and permissions', () => {
         while (!isDone) await client.cache().set('heavy', body, { durability: 'quorum' });
       }),
     );
-    await until('every login metric is above zero', async () => (await readLoginMetrics()).every((value) => value > 0));
+    await until('every login metric is above zero', async () => {
+      // A client that gives up after the first byte of its TLS handshake.
+      net
+        .connect(parseAddress(cluster.addresses[0] ?? ''))
+        .on('error', () => {})
+        .end(Buffer.of(0x16))
+        .resume();
+      return (await readLoginMetrics()).every((value) => value > 0);
+    });
     isDone = true;
     await load;
   });

@@ -20,4 +20,5 @@ export const LOGIN_METRICS = [
   'user_request_bytes',
   'logins_failed_total',
   'connections_turned_away_total',
+  'tls_handshakes_skipped_total',
 ] as const satisfies readonly MetricName[];

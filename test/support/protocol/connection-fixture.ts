@@ -2,7 +2,7 @@
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { ConcordError } from '../../../protocol/errors.js';
 import { LIMITS } from '../../../protocol/limits.js';
-import type { Env, Socket } from '../../../protocol/platform/env.js';
+import type { Env, Socket, SocketHandlers } from '../../../protocol/platform/env.js';
 import {
   accept,
   type CloseReason,
@@ -91,6 +91,8 @@ export class ConnectionFixture {
   server = new RecordingHandlers();
   /** The server socket of the most recently accepted connection. */
   serverSocket: Socket | undefined;
+  /** The handlers of `serverSocket`, for the events that only a TLS listener emits. */
+  serverSocketHandlers: SocketHandlers | undefined;
   authorize: (hello: MessageOf<'hello'>) => MessageOf<'welcome'> | ConcordError = () => welcome();
 
   constructor() {
@@ -98,7 +100,9 @@ export class ConnectionFixture {
       ADDRESS,
       (socket) => {
         this.serverSocket = socket;
-        return accept(socket, this.env.scheduler, { authorize: (greeting) => this.authorize(greeting) }, this.server);
+        const authorizer = { authorize: (greeting: MessageOf<'hello'>) => this.authorize(greeting) };
+        this.serverSocketHandlers = accept(socket, this.env.scheduler, authorizer, this.server);
+        return this.serverSocketHandlers;
       },
       () => {},
     );

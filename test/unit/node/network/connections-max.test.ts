@@ -95,7 +95,10 @@ describe('connection limits of a node', () => {
 });
 
 describe('pending handshakes', () => {
-  const evicted: string[] = [];
+  let evicted: string[];
+  beforeEach(() => {
+    evicted = [];
+  });
   const socketFrom = (host: string) =>
     ({ remote: `${host}:1`, certified: false, destroy: () => void evicted.push(host) }) as Socket;
   const addAll = (handshakes: PendingHandshakes, host: string, count: number) =>
@@ -103,7 +106,11 @@ describe('pending handshakes', () => {
 
   it('allow an address one more for each of its clients, up to half of all', () => {
     const counts = [0, 10, 1000].map((clients) => {
-      const handshakes = new PendingHandshakes(256, () => false);
+      const handshakes = new PendingHandshakes(
+        256,
+        () => false,
+        () => 0,
+      );
       for (let i = 0; i < clients; i++) handshakes.countClient(socketFrom('nat'), 1);
       return addAll(handshakes, 'nat', 300);
     });
@@ -111,11 +118,65 @@ describe('pending handshakes', () => {
   });
 
   it('of members and of hosts with clients survive a flood from many addresses', () => {
-    const handshakes = new PendingHandshakes(256, (remote) => remote.startsWith('member'));
+    const handshakes = new PendingHandshakes(
+      256,
+      (remote) => remote.startsWith('member'),
+      () => 0,
+    );
     handshakes.countClient(socketFrom('fleet'), 1);
     for (const host of ['member', 'fleet']) addAll(handshakes, host, 20);
     for (let i = 0; i < 100; i++) addAll(handshakes, `stranger${i}`, 32);
     expect(evicted).to.have.length(40 + 3200 - 256);
     expect(evicted).to.not.include('member').and.not.include('fleet');
+  });
+
+  describe('that fill the limit with queued TLS handshakes', () => {
+    let now: number;
+    let handshakes: PendingHandshakes;
+
+    function queueAll(prefix: string, count: number): Socket[] {
+      return Array.from({ length: count }, (_, i) => socketFrom(`${prefix}${i}`)).filter((socket) => {
+        const isAdded = handshakes.tryAdd(socket);
+        handshakes.setQueued(socket, true);
+        return isAdded;
+      });
+    }
+
+    beforeEach(() => {
+      now = 0;
+      handshakes = new PendingHandshakes(
+        8,
+        (remote) => remote.startsWith('member'),
+        () => now,
+      );
+    });
+
+    it('give no new connection the place of a started handshake, until that has stalled', () => {
+      for (const socket of queueAll('early', 8).slice(3, 4)) handshakes.setQueued(socket, false);
+      now = 1999;
+      expect(queueAll('late', 5)).to.have.length(0);
+      now = 2000;
+      expect(queueAll('late', 5)).to.have.length(1);
+      expect(evicted).to.deep.equal(['early3']);
+    });
+
+    it('make room for a member, whose place no stranger can then take', () => {
+      queueAll('stranger', 8);
+      expect(addAll(handshakes, 'member', 1)).to.equal(1);
+      expect(queueAll('late', 5)).to.have.length(0);
+      expect(evicted).to.deep.equal(['stranger7']);
+    });
+
+    it("leave half to other hosts if a fleet runs on the members' hosts", () => {
+      queueAll('member', 8);
+      expect(queueAll('other', 8)).to.have.length(4);
+    });
+
+    it('count a connection as skipped only if it closes before its handshake starts', () => {
+      const sockets = queueAll('client', 8);
+      for (const socket of sockets.slice(0, 3)) handshakes.setQueued(socket, false);
+      for (const socket of [...sockets, ...sockets]) handshakes.delete(socket);
+      expect(handshakes).to.include({ skippedCount: 5, size: 0 });
+    });
   });
 });

@@ -1,4 +1,5 @@
 /** Tests that the TLS network meets the `Env` contract, and distinguishes nodes from other clients. */
+import { execFileSync } from 'node:child_process';
 import net from 'node:net';
 import { expect } from 'chai';
 import type { Listener, Network, Socket, SocketHandlers } from '../../../../protocol/platform/env.js';
@@ -142,6 +143,54 @@ describe('TLS listener', () => {
       /^the node does not use TLS/,
     );
     plain.close();
+  });
+
+  it('starts no handshake for the connections that clients closed while it was busy', async () => {
+    const node = new TlsNetwork(clusterCredentials);
+    const counts = { queued: 0, started: 0, closed: 0 };
+    const handlers: SocketHandlers = {
+      ...NOOP_HANDLERS,
+      queued: (isQueued) => void counts[isQueued ? 'queued' : 'started']++,
+      close: () => void counts.closed++,
+    };
+    const listener = await new Promise<Listener | null>((resolve) =>
+      node.listen(
+        '127.0.0.1:0',
+        () => handlers,
+        (_, opened) => resolve(opened),
+      ),
+    );
+    if (listener === null) throw new Error('cannot listen');
+    listeners.push(listener);
+    // The synchronous child blocks this event loop, so the connections wait in the kernel.
+    const abandon = `for (let i = 0; i < 50; i++) {
+      const socket = require('net').connect(${listener.address.split(':')[1]}, '127.0.0.1');
+      socket.write(Buffer.of(0x16, 3, 1), () => socket.destroy());
+    }`;
+    execFileSync(process.execPath, ['-e', abandon]);
+    while (counts.closed < 50) await new Promise((resolve) => setTimeout(resolve, 1));
+    expect(counts).to.deep.equal({ queued: 50, started: 0, closed: 50 });
+  });
+
+  it('completes a handshake whose first message arrives in pieces while it is queued', async () => {
+    const node = new TlsNetwork(clusterCredentials);
+    const port = Number((await open(node)).split(':')[1]);
+    const splitter = net.createServer((client) => {
+      const server = net.connect({ host: '127.0.0.1', port, noDelay: true });
+      for (const socket of [client, server]) socket.on('error', () => {});
+      server.pipe(client);
+      client.once('data', async (hello) => {
+        for (let at = 0; at < hello.length; at += 50) {
+          await new Promise((resolve) => server.write(hello.subarray(at, at + 50), () => setImmediate(resolve)));
+        }
+        client.pipe(server);
+      });
+    });
+    await new Promise<void>((resolve) => splitter.listen(0, '127.0.0.1', resolve));
+    const address = `127.0.0.1:${(splitter.address() as net.AddressInfo).port}`;
+    const statuses = await Promise.all(Array.from({ length: 10 }, () => queryAuthStatus(node, address)));
+    splitter.close();
+    expect(statuses).to.deep.equal(Array(10).fill('a node'));
   });
 
   it('rotates its certificate without closing existing connections', async () => {

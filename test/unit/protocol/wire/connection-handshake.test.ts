@@ -52,6 +52,17 @@ describe('connection', () => {
       expect(fixture.server.events).to.deep.equal(['close']);
     });
 
+    it('restarts the hello timeout when a queued TLS handshake starts', () => {
+      const end = fixture.connectRaw();
+      fixture.serverSocketHandlers?.queued?.(true);
+      fixture.env.advance(3 * LIMITS.hello_ms_max);
+      fixture.serverSocketHandlers?.queued?.(false);
+      fixture.env.advance(LIMITS.hello_ms_max - 1);
+      expect(end.closed).to.equal(false);
+      fixture.env.advance(1);
+      expect(end.rejectionCode).to.equal('HELLO_EXPECTED');
+    });
+
     it('cancels the hello timeout once the handshake has completed', () => {
       const client = fixture.connect();
       fixture.env.advance(10 * LIMITS.hello_ms_max);
