@@ -55,6 +55,7 @@ export interface StatusSources {
   readonly groups: Groups;
   readonly network: NodeNetwork;
   readonly redirects: Redirects;
+  readonly returningClients: { countAwaited(): number };
   readonly log: WriteAheadLog;
   readonly diskGuard: DiskSpaceGuard;
   readonly pressure: PressureController;
@@ -146,6 +147,7 @@ export function buildNodeState(sources: StatusSources): NodeState {
     version: options.version,
     started_ms: Math.round(now - sources.startedAt),
     ...(network.members.gossip.isStarting && { starting: true }),
+    ...awaitedClientsField(sources),
     leads,
     members: members.map(([id, address]) => ({
       id,
@@ -375,4 +377,9 @@ export function describeDiskProblem({ diskWatchdog, diskGuard }: StatusSources):
   if (stall !== null)
     return `the disk is stalled: a write to ${stall.file} has not finished for ${Math.round(stall.since_ms / 1000)} s`;
   return diskGuard.spaceStatus === 'full' ? 'the disk is full' : null;
+}
+
+function awaitedClientsField({ returningClients }: StatusSources): Pick<NodeState, 'awaited_clients'> {
+  const awaited_clients = returningClients.countAwaited();
+  return awaited_clients > 0 ? { awaited_clients } : {};
 }

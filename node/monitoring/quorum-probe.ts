@@ -16,7 +16,7 @@ const VALID_MS_MIN = 7000;
 /** A starting node waits this long for its links. It outlasts a DNS cache, and a broken link must not block for ever. */
 const LINK_WAIT_MS = 60_000;
 
-type QuorumSources = Pick<StatusSources, 'options' | 'groups' | 'network'>;
+type QuorumSources = Pick<StatusSources, 'options' | 'groups' | 'network' | 'returningClients'>;
 
 export class QuorumProbe {
   readonly #scheduler: Scheduler;
@@ -38,6 +38,8 @@ export class QuorumProbe {
 
   start(): void {
     this.#timer = this.#scheduler.after(PROBE_INTERVAL_MS, () => this.start());
+    // The wait for clients must also run out if no readiness request arrives.
+    this.#sources.returningClients.countAwaited();
     for (const replica of this.#requiredReplicas())
       if (!this.#confirming.has(replica) && this.#confirmationAge_ms(replica) >= FRESH_MS) this.#confirm(replica);
   }

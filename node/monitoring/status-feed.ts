@@ -25,6 +25,7 @@ const TIME_KEYS = new Set(['started_ms', 'since_ms']);
 /** A delta cannot remove a key, so a field that the status omits again is sent with the value that means the same. */
 const ABSENT_VALUES: Readonly<Record<string, unknown>> = {
   starting: false,
+  awaited_clients: 0,
   refused: [],
   pressure: { stopped: [], dropped: 0 },
 } satisfies NodeStateDelta;

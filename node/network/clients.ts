@@ -55,6 +55,7 @@ export class ClientConnection implements Requester {
   acceptsAvoidedMembers = false;
   acceptsChunkedValues = false;
   renewsChunks = false;
+  isKeepaliveThread = false;
   #replyReplacers: Map<number, ReplaceReply> | undefined;
   #acceptsCapacityReports = false;
   #session = 0;

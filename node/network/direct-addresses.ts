@@ -63,6 +63,10 @@ export class DirectAddresses {
     return peers.ids().filter((id) => linked.has(id) && !peers.isUp(id));
   }
 
+  hasReportedLink(peer: string, other: string): boolean {
+    return this.#linkedByPeer.get(peer)?.includes(other) === true;
+  }
+
   onLinkUp(peer: string): void {
     const { peers, gossip } = this.#links;
     this.#report(peer, this.#listPeers());

@@ -472,14 +472,15 @@ export class Node {
    * of a busy replica. Needs the option `http`.
    */
   notInQuorumReason(): string | null {
-    const { stateStorage, quorumProbe } = this.#subsystems;
+    const { stateStorage, quorumProbe, returningClients } = this.#subsystems;
     return (
       this.#notReadyError()?.message ??
       describeDiskProblem(this.#subsystems) ??
       describeLag(stateStorage.repair !== null, []) ??
       quorumProbe.describeProblem() ??
       describeFileBacklog(this.#subsystems) ??
-      quorumProbe.describeMissingLinks()
+      quorumProbe.describeMissingLinks() ??
+      returningClients.describeWait()
     );
   }
 

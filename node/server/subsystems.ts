@@ -34,6 +34,7 @@ import { buildNodeState, listSessions } from '../monitoring/node-status.js';
 import type { PendingSyncs } from '../monitoring/pending-syncs.js';
 import { QuorumProbe } from '../monitoring/quorum-probe.js';
 import { buildQuorumReport } from '../monitoring/quorum-report.js';
+import { ReturningClients } from '../monitoring/returning-clients.js';
 import { buildRingReport } from '../monitoring/ring-report.js';
 import { StatusFeed } from '../monitoring/status-feed.js';
 import { AddressReporter } from '../network/address-reporter.js';
@@ -132,6 +133,7 @@ export class Subsystems {
   readonly slowMembers = new SlowMemberMonitor(this);
   readonly redirects: Redirects;
   readonly quorumProbe: QuorumProbe;
+  readonly returningClients: ReturningClients;
   readonly metrics: MetricsRegistry;
   /** True once the node has stopped. The node then ignores all input. */
   isHalted = false;
@@ -210,6 +212,7 @@ export class Subsystems {
     this.addressReporter = new AddressReporter(options, this.network, this.groups, this.cache.host);
     this.placement = new PlacementManager(options, this);
     this.redirects = new Redirects(id, this.groups, this.network, env.scheduler);
+    this.returningClients = new ReturningClients(env.scheduler, this);
     this.quorumProbe = new QuorumProbe(env.scheduler, this);
     this.metrics = createNodeMetrics(this);
   }

@@ -619,6 +619,8 @@ export interface NodeState {
   readonly started_ms: number;
   /** True until the node has caught up after its start. Absent afterwards, and in releases up to 0.4.0. */
   readonly starting?: boolean;
+  /** The number of clients whose reconnection the node awaits after its start, before it is ready. Absent if none. */
+  readonly awaited_clients?: number;
   /** The number of Raft groups that the node leads. */
   readonly leads: number;
   /** All cluster members that the node knows of, including itself. */

@@ -115,9 +115,13 @@ async function awaitCatchUp(node: string, call: CommandCall): Promise<void> {
   const deadline = performance.now() + (call.explicit_timeout_ms ?? CATCH_UP_TIMEOUT_MS);
   for (;;) {
     const state = (await fetchClusterStatus(call)).members.find(({ id }) => id === node)?.state;
-    if (state && !state.starting) return;
-    if (performance.now() >= deadline) throw new ConcordError('TIMEOUT', `${node} has not caught up`);
-    call.reportProgress(`waiting for ${node} to catch up`);
+    const hasCaughtUp = state && !state.starting;
+    const isLate = performance.now() >= deadline;
+    if (hasCaughtUp && (!state.awaited_clients || isLate)) return;
+    if (isLate) throw new ConcordError('TIMEOUT', `${node} has not caught up`);
+    call.reportProgress(
+      hasCaughtUp ? `waiting for clients to reconnect to ${node}` : `waiting for ${node} to catch up`,
+    );
     await call.awaitOrCancel(sleep(POLL_INTERVAL_MS), false);
   }
 }

@@ -123,8 +123,10 @@ function findRecoveryProblem(now: ClusterObservation, nodes: ReadonlySet<string>
   return states.map((state) => findNodeProblem(state, nodes.has(state.node))).find(Boolean) ?? null;
 }
 
-function findNodeProblem({ node, starting, members, groups }: NodeState, isAffected: boolean): string | null {
+function findNodeProblem(state: NodeState, isAffected: boolean): string | null {
+  const { node, starting, awaited_clients, members, groups } = state;
   if (isAffected && starting) return `${node} has not caught up`;
+  if (isAffected && awaited_clients) return `${node} is waiting for its clients to reconnect`;
   const peer = members.find(({ connected }) => !connected);
   if (peer !== undefined) return `${node} has no connection to ${peer.id}`;
   const [group] = Object.entries(groups).find(([, { leader, voters }]) => leader === '' && voters.includes(node)) ?? [];
