@@ -30,7 +30,7 @@ export const NODE_COMMANDS = {
   }),
   restart: defineNodeCommand('restart', {
     help: 'stop a local node and start it again',
-    details: 'Several nodes restart one at a time, each after the previous one has caught up.',
+    details: 'Several nodes restart one at a time, each after the previous one has caught up and its clients are back.',
     successText: ({ node }) => `restarted ${node}`,
   }),
   pause: defineNodeCommand('pause', {

@@ -118,6 +118,21 @@ describe('the node names `follower`, `owner` and `all`', () => {
     expect(supervisor.requests.join(' ')).to.equal('kill,n2 start,n2 kill,n2 kill,n1 kill,n3');
   });
 
+  it('restarts the next node of `all` only after the clients of the previous one have reconnected', async () => {
+    let awaited_clients = 2;
+    const status = ({ options }: RecordedRequest) => nodeState(options?.node ?? '', { awaited_clients });
+    const supervisor = new FakeSupervisor();
+    const restartedWhileWaiting: number[] = [];
+    const onProgress = (text: unknown) => {
+      if (text !== 'waiting for clients to reconnect to n1') return;
+      restartedWhileWaiting.push(supervisor.requests.length);
+      awaited_clients = 0;
+    };
+    await runLine({ ...createCommandContext(new FakeCluster({ status }), supervisor), onProgress }, 'restart all');
+    expect(restartedWhileWaiting).to.deep.equal([1]);
+    expect(supervisor.requests.join(' ')).to.equal('restart,n1 restart,n2 restart,n3');
+  });
+
   it('rejects `all` where one node is required, and `owner` before any key was used', async () => {
     const { supervisor, run } = createFixture();
     for (const line of ['remove all --yes', 'partition all', 'size @all'])

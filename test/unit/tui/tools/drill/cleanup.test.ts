@@ -5,9 +5,17 @@ import { awaitRecovery, type CleanupEnvironment } from '../../../../../tui/tools
 import type { ClusterObservation } from '../../../../../tui/tools/drill/drill-cluster.js';
 import { stub } from '../../../../support/stub.js';
 
-function createObservation(connected: boolean): ClusterObservation {
+function createObservation(connected: boolean, awaited_clients = 0): ClusterObservation {
   const peer = stub<NodeState['members'][number]>({ id: 'n2', connected });
-  const state = stub<NodeState>({ node: 'n1', space: 'ok', faults: [], starting: false, members: [peer], groups: {} });
+  const state = stub<NodeState>({
+    node: 'n1',
+    space: 'ok',
+    faults: [],
+    starting: false,
+    awaited_clients,
+    members: [peer],
+    groups: {},
+  });
   const member = stub<ClusterObservation['status']['members'][number]>({ id: 'n1', state });
   return { status: stub({ members: [member] }), processes: null };
 }
@@ -21,5 +29,15 @@ describe("the recovery after a drill's faults", () => {
     };
     expect(await awaitRecovery(new Set(['n1']), env, new AbortController().signal)).to.equal(null);
     expect(reports).to.deep.equal([]);
+  });
+
+  it("waits for a restarted node's clients", async () => {
+    const awaited = [2, 1, 0, 0];
+    const env: Pick<CleanupEnvironment, 'cluster' | 'clock'> = {
+      cluster: stub({ observe: async () => createObservation(true, awaited.shift()) }),
+      clock: stub({ now: () => 0, sleep: async () => {} }),
+    };
+    expect(await awaitRecovery(new Set(['n1']), env, new AbortController().signal)).to.equal(null);
+    expect(awaited).to.deep.equal([]);
   });
 });
