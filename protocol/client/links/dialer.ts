@@ -97,6 +97,8 @@ export class Dialer {
   #hedge: { readonly connection: Connection; readonly route: DialRoute } | undefined;
   #hedgeCount = 0;
   #hedgeBackoffEnd_ms = 0;
+  /** True if a hedged attempt is due, but waits until the client needs the member. */
+  #isHedgeDeferred = false;
   #wasRelayed = false;
   #openedAt_ms = 0;
   #dialedAt_ms = 0;
@@ -170,6 +172,7 @@ export class Dialer {
   demand(): void {
     this.#demandEnd_ms = this.#timers.now() + DEMAND_VALID_MS;
     if (this.#isPostponed && !this.#shouldPostpone()) this.connect();
+    if (this.#isHedgeDeferred) this.#startHedge();
   }
 
   /** An attempt that began while the member was down is probably lost, and its timeout would choose a relay. */
@@ -244,6 +247,7 @@ export class Dialer {
    * because TCP would retry only after a second or more. Restarts only once, to give a distant member enough time.
    */
   reconnectNow(): void {
+    if (this.#isHedgeDeferred) this.#startHedge();
     const connection = this.connection;
     const isLost = connection?.isConnecting === true && !connection.isAwaitingWelcome;
     if (!isLost || this.isRelayed || this.#timers.now() < this.#stalledAt_ms) {
@@ -284,12 +288,12 @@ export class Dialer {
     if (!this.#isQueuedAtNode && hedge?.route.to === '' && hedge.connection.isAwaitingWelcome)
       this.#promoteHedge(hedge.connection, hedge.route);
     this.#timers.set(this.#hedgeTimer, HEDGE_INTERVAL_MS);
-    if (this.#isDispensable) return;
     // Each attempt that reaches a slow node costs it a loop iteration, and delays the clients behind it in its queue.
     const now_ms = this.#timers.now();
     const age_ms = now_ms - this.#dialedAt_ms;
     const isPatient = this.#isQueuedAtNode && age_ms < QUEUED_PATIENCE_MS;
-    if (isPatient && this.#need === 'none') return;
+    this.#isHedgeDeferred = isPatient && this.#need === 'none';
+    if (this.#isHedgeDeferred || this.#isDispensable) return;
     const isWaiting = this.connection?.isAwaitingWelcome === true;
     const isBackingOff = isWaiting && now_ms < this.#hedgeBackoffEnd_ms;
     if (isBackingOff && !this.isRelayed) return;
@@ -309,6 +313,7 @@ export class Dialer {
 
   #stopHedging(): void {
     this.#timers.clear(this.#hedgeTimer);
+    this.#isHedgeDeferred = false;
     this.#hedge?.connection.destroy();
     this.#hedge = undefined;
   }

@@ -105,8 +105,8 @@ describe("a client's TLS handshakes in a cluster of three nodes", function () {
         expect(countOf('blocked')).to.equal(1);
       });
 
-      it('are one for a leader that is killed and restarted, and at most one for a relay to it', () => {
-        expect(countOf('failover')).to.be.within(1, 2);
+      it('are one for a leader that is killed and restarted, and at most one for a relay at each of the two events', () => {
+        expect(countOf('failover')).to.be.within(1, 3);
       });
 
       it('are at most one for each node, and one more for the leader, if it freezes during a block', () => {

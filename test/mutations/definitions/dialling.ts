@@ -5,6 +5,9 @@ const SOURCE = 'a fleet of 2,000 clients that lost a node';
 const TEST_FILE = 'test/simulation/scenarios/network/fleet.ci.test.ts';
 const DIALER = 'protocol/client/links/dialer.ts';
 const LINKS = 'protocol/client/links/links.ts';
+const RENEWER = 'protocol/client/keepalive/renewer.ts';
+const TLS_SOURCE = 'a fleet of 2,000 TLS clients that lost its locks';
+const ATTEMPTS_TEST = 'test/simulation/scenarios/network/connection-attempts.ci.test.ts';
 
 export const DIALLING_MUTATIONS: readonly Mutation[] = [
   {
@@ -30,5 +33,52 @@ export const DIALLING_MUTATIONS: readonly Mutation[] = [
     source: SOURCE,
     edits: [{ file: DIALER, before: 'isNodeFull(reason) || !this', after: '!this' }],
     caughtBy: { file: TEST_FILE, title: 'at its connection limit' },
+  },
+  {
+    name: 'client-hedges-at-busy-node',
+    description: "A client opens further connections to a node while its first waits in that node's accept queue.",
+    source: TLS_SOURCE,
+    edits: [{ file: DIALER, before: "relay === '' && !mayBeBalanced", after: "relay === '' && mayBeBalanced" }],
+    caughtBy: { file: ATTEMPTS_TEST, title: 'from the event loop are one for each node' },
+  },
+  {
+    name: 'keepalive-thread-trusts-lost-connection',
+    description: 'The keepalive thread waits on a connection that the network has lost, so the session expires.',
+    source: TLS_SOURCE,
+    edits: [{ file: RENEWER, before: 'return isUnderWay;', after: 'return isUnderWay || isWelcomed;' }],
+    caughtBy: { file: ATTEMPTS_TEST, title: 'loses the open connections without notice after 10000 ms' },
+  },
+  {
+    name: 'keepalive-thread-stays-at-balanced-follower',
+    description: 'The keepalive thread keeps the follower that a load balancer has chosen, and never finds the leader.',
+    source: TLS_SOURCE,
+    edits: [{ file: RENEWER, before: ' && (isRenewed || !route.isShared)', after: '' }],
+    caughtBy: {
+      file: 'test/simulation/scenarios/network/load-balancer.ci.test.ts',
+      title: 'first sends their threads to a follower',
+    },
+  },
+  {
+    name: 'keepalive-threads-fill-their-reserve',
+    description: 'A full node lets keepalive threads keep every reserved connection, so further threads get no turn.',
+    source: TLS_SOURCE,
+    edits: [
+      {
+        file: 'node/network/connection-slots.ts',
+        before: 'const KEEPALIVE_REUSE_FRACTION = 1 / 2;',
+        after: 'const KEEPALIVE_REUSE_FRACTION = 2;',
+      },
+    ],
+    caughtBy: { file: 'test/simulation/scenarios/network/full-node.ci.test.ts', title: 'take turns as their proxy' },
+  },
+  {
+    name: 'client-trusts-unverified-certificate',
+    description: 'A client sends its secret to a server because another server has a valid certificate of the same CA.',
+    source: TLS_SOURCE,
+    edits: [{ file: 'protocol/tls/dialer.ts', before: ' && verified === fingerprint', after: '' }],
+    caughtBy: {
+      file: 'test/unit/protocol/tls/tls-trust.test.ts',
+      title: 'replaced by a valid one before the reconnect',
+    },
   },
 ];

@@ -55,6 +55,27 @@ describe("a client's connection attempts", () => {
       expect(await fleet.countAttempts('n3', 5000)).to.deep.equal({ atNode: 0, atOthers: 1 });
     });
 
+    it('include a relay as soon as a call needs a busy node that leads no Raft group', async () => {
+      await cluster.result(client.command('member.drain', ['n3', true]));
+      await cluster.advance(10_000);
+      await queueAtNode();
+      await cluster.advance(3200);
+      const counting = fleet.countAttempts('n3', 100);
+      client.admin('status', {}, { node: 'n3' }).catch(() => {});
+      expect(await counting).to.deep.equal({ atNode: 0, atOthers: 1 });
+    });
+
+    for (const [fault, timeout_ms] of [
+      ['kill', 1000],
+      ['pause', 3000],
+      ['cutPower', 3000],
+    ] as const)
+      it(`delay no call beyond ${timeout_ms} ms after \`${fault}\` of the leader`, async () => {
+        await cluster.result(client.lock('a').acquire());
+        cluster[fault]('n1');
+        await cluster.result(client.lock('b').acquire({ timeout_ms }));
+      });
+
     it('include a relay after 2 s if the unresponsive address is that of a leader', async () => {
       await makeLeader(cluster, 'n3', 'c');
       await queueAtNode();

@@ -87,6 +87,18 @@ describe('clients behind a load balancer', () => {
     await expectRecovery();
   });
 
+  it('dial again after 2 s if the balancer has sent them to a frozen node', async () => {
+    await connectFleet();
+    cluster.pause('n3');
+    await cluster.advance(20_000);
+    backends = ['n3'];
+    for (const name of fleet.names) cluster.network.reset(name, 'balancer');
+    await cluster.advance(500);
+    backends = ['n1'];
+    await cluster.advance(2000);
+    expect(fleet.countConnectedTo('n1')).to.equal(CLIENTS);
+  });
+
   it('reach a leader that their node cannot reach', async () => {
     await connectFleet();
     await makeLeader(cluster, 'n3', 'c', 's0');
