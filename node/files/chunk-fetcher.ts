@@ -14,6 +14,8 @@ export type ChunkCallback = (error: ConcordError | null, data: Buffer | null) =>
 export interface ChunkFetcherHost {
   /** All members, including those that are leaving, because they may have chunks that the others lack. */
   allMembers(): readonly string[];
+  /** True if this node has a link to the member, besides the connection for chunks. */
+  isConnected(node: string): boolean;
   avoidanceOf(node: string): Avoidance | undefined;
 }
 
@@ -106,7 +108,8 @@ export class ChunkFetcher {
     const judge = (node: string) =>
       verdictOf({ isDown: !this.#peers.isUp(node), avoidance: this.#host.avoidanceOf(node) });
     const connected = this.#host.allMembers().filter((node) => canServe(judge(node)));
-    const usable = connected.filter((node) => judge(node) === 'usable');
+    // A connection for chunks also comes up on a path that loses large packets, on which this node refuses a link.
+    const usable = connected.filter((node) => judge(node) === 'usable' && this.#host.isConnected(node));
     const first = chunk.charCodeAt(0) % Math.max(1, usable.length);
     return [...usable.slice(first), ...usable.slice(0, first), ...connected.filter((node) => !usable.includes(node))];
   }

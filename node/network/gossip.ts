@@ -25,6 +25,7 @@ export const MESSAGE_VERSIONS = {
   eviction_budget: 9,
   latency: 9,
   direct_addresses: 9,
+  path_stalled: 10,
 } as const;
 
 /** Time that a link's idle timeout allows for a ping and its pong, in addition to the election timeout. */
@@ -154,6 +155,10 @@ export class Gossip {
       this.latencyOf(peer)?.roundTrips.get(this.#peers.self) ??
       this.#sentLatency.roundTrips.get(peer)
     );
+  }
+
+  reportStalledPath(member: string): void {
+    for (const peer of this.#peers.connected()) if (peer !== member) this.#send(peer, { kind: 'path_stalled', member });
   }
 
   isPeerBehind(peer: string): boolean {

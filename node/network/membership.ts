@@ -3,6 +3,7 @@
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { allGroupNames } from '../../protocol/schema/routing.js';
+import { FILE_CLIENT_PREFIX } from '../../protocol/schema/services/files.js';
 import { ownValue } from '../../protocol/util/records.js';
 import type { CloseReason, Connection } from '../../protocol/wire/connection.js';
 import { type MessageOf, PROTOCOL_VERSION, type WireMessage } from '../../protocol/wire/messages.js';
@@ -25,6 +26,7 @@ import type { LinkFailureHandlers } from './link-failures.js';
 import type { LinkFaultInjector } from './link-fault-injector.js';
 import { MemberClocks } from './member-clocks.js';
 import { type PeerLinkHandlers, PeerLinks } from './peer-links.js';
+import { PeerPathMonitor } from './peer-path-monitor.js';
 
 export interface MembershipOptions {
   readonly id: string;
@@ -60,6 +62,7 @@ export interface MembershipHandlers extends LinkFailureHandlers {
 
 export class Membership {
   readonly peers: PeerLinks;
+  readonly paths: PeerPathMonitor;
   readonly clocks: MemberClocks;
   readonly features: MemberFeatures;
   readonly gossip: Gossip;
@@ -90,15 +93,18 @@ export class Membership {
         this.#sendIntroduction(peer);
         this.gossip.onLinkUp(peer, this.identity.bootstrapped);
         this.directAddresses.onLinkUp(peer);
+        this.paths.onLinkUp(peer, this.features.get(peer, 'start'));
         handlers.onLinkUp(peer);
       },
       onLinkDown: (peer, reason) => {
         this.peers.roundTrips.onLinkDown(peer, env.scheduler.now());
+        this.paths.onLinkDown(peer);
         this.gossip.onLinkDown(peer);
         this.directAddresses.onLinkDown(peer);
         handlers.onLinkDown(peer, reason);
       },
       idleTimeoutOf: (peer) => this.gossip.idleTimeoutOf(peer),
+      findRefusal: (peer) => this.paths.findRefusal(peer),
       onAddressChanged: () => handlers.onAddressChanged(),
       onLinkFailureChanged: () => handlers.onLinkFailureChanged(),
       onUnreachable: (peer, failure) => handlers.onUnreachable(peer, failure),
@@ -115,6 +121,13 @@ export class Membership {
       this.#recordedAddresses(),
       peerHandlers,
     );
+    this.paths = new PeerPathMonitor(env, {
+      peers: this.peers,
+      // Members of all releases reserve connections for this client ID.
+      createHello: (peer) => ({ ...this.#createHello(peer), role: 'client', id: FILE_CLIENT_PREFIX + self, to: '' }),
+      idleTimeoutOf: peerHandlers.idleTimeoutOf,
+      reportStall: (peer) => this.gossip.reportStalledPath(peer),
+    });
     this.#faultInjector?.update(this.peers.ids());
     if (this.#faultInjector !== null) this.#faultInjector.memberAt = (address) => this.peers.memberAt(address);
     this.clocks = new MemberClocks(options.id, {
@@ -177,7 +190,7 @@ export class Membership {
 
   /** Validates the `hello` of a node that claims to be a member. Returns null if the node is accepted. */
   admit(hello: MessageOf<'hello'>): ConcordError | null {
-    const error = this.#admitPeer(hello) ?? this.#acceptFeatures(hello);
+    const error = this.#admitPeer(hello) ?? this.#acceptFeatures(hello) ?? this.paths.findRefusal(hello.id);
     if (error?.code === 'UNKNOWN_MEMBER') this.#discoverMember(hello);
     return error;
   }
@@ -189,12 +202,19 @@ export class Membership {
 
   receive(peer: string, message: WireMessage): void {
     this.peers.onReceived(peer, message);
-    if (message.kind === 'pong') return;
+    if (message.kind === 'pong') {
+      this.paths.onLinkPong(peer, message.correlation);
+      return;
+    }
     this.#messageCountByPeer.set(peer, this.messageCountFrom(peer) + 1);
     if (message.kind === 'introduction') {
       const error = this.#admitPeer({ ...message, id: peer });
       if (error !== null) this.peers.disconnect(peer, error);
       else this.#recordBootId(peer);
+      return;
+    }
+    if (message.kind === 'path_stalled') {
+      this.paths.onStallReported(message.member);
       return;
     }
     if (this.directAddresses.receive(peer, message)) return;

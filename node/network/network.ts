@@ -190,6 +190,7 @@ export class NodeNetwork {
     this.#shardCountTimer?.cancel();
     this.#idleTimeout.stop();
     this.members.directAddresses.stop();
+    this.members.paths.stop();
     this.peers.stop();
     for (const client of this.clients.all()) client.endForShutdown(this.#options.id);
     this.proxy.close();
@@ -410,6 +411,8 @@ export class NodeNetwork {
     const error = takeSlot();
     if (error !== null) return error;
     const incarnation = ownValue(this.members.identity.members, hello.to) ?? '';
+    // The client may have left a path that has stalled, which this node's own path to the member could do too.
+    this.members.paths.suspect(hello.to);
     this.proxy.forward(connection, hello, { addresses, incarnation });
     return null;
   }

@@ -52,6 +52,8 @@ export interface PeerLinkHandlers extends LinkFailureHandlers {
   onRejectedByPeer(peer: string, error: ConcordError): void;
   /** Returns the idle time in ms after which the link to `peer` is replaced. */
   idleTimeoutOf(peer: string): number;
+  /** Returns why this node wants no link to `peer` for now, or null. */
+  findRefusal(peer: string): ConcordError | null;
   onAddressChanged(): void;
   onLinkUp(peer: string): void;
   onLinkDown(peer: string, reason: CloseReason): void;
@@ -264,6 +266,14 @@ export class PeerLinks {
     this.#peers.get(id)?.connection?.refuse(code, message, details);
   }
 
+  /** Closes a link whose path loses large packets. A `refused` message could be stuck behind them. */
+  closeStalledLink(id: string, error: ConcordError): void {
+    const peer = this.#peers.get(id);
+    if (peer === undefined) return;
+    this.#failures.record(id, { cause: 'mtu', address: peer.addresses.all[0] ?? '', message: error.message });
+    for (const connection of [peer.connection, peer.dialling, peer.hedge]) connection?.destroy(error);
+  }
+
   /** Adds an address at which another node found the member. If the link is down, dials a new address immediately. */
   addAddressHint(id: string, address: string): void {
     const peer = this.#peers.get(id);
@@ -398,6 +408,10 @@ export class PeerLinks {
     if (this.#isStopped) return;
     peer.redialTimer?.cancel();
     peer.redialTimer = null;
+    if (this.#handlers.findRefusal(peer.id) !== null) {
+      this.#scheduleRedial(peer);
+      return;
+    }
     const attempt = this.#connect(peer, address ?? peer.addresses.next(this.#seedsFor(peer)));
     this.#stopHedging(peer);
     if (peer.dialling === null) peer.dialling = attempt;

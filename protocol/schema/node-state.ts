@@ -298,7 +298,8 @@ export interface LinkFailure {
    * `dns`: the host name does not resolve. `refused`: no process listens at the address. `timeout`: the address does
    * not respond, or an open link went silent. `certificate`: the TLS handshake failed. `wrong_cluster`, `wrong_node`: a
    * node of another cluster, or another member, listens at the address. `rejected`: one node rejected the other's
-   * hello for another reason. `network`: any other socket error, such as no route or a reset.
+   * hello for another reason. `mtu`: small packets pass but large ones are lost, so one node refuses the link.
+   * `network`: any other socket error, such as no route or a reset.
    */
   readonly cause:
     | 'dns'
@@ -308,6 +309,7 @@ export interface LinkFailure {
     | 'wrong_cluster'
     | 'wrong_node'
     | 'rejected'
+    | 'mtu'
     | 'network';
   /** The address that the node dialled. */
   readonly address: string;

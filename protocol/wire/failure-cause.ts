@@ -13,8 +13,8 @@ const REJECTION_CAUSES: { readonly [C in ErrorCode]?: FailureCause } = {
 };
 
 /** Classifies the error with which one node rejected the hello or welcome of another node. */
-export function classifyRejection({ code }: ConcordError): FailureCause {
-  return REJECTION_CAUSES[code] ?? 'rejected';
+export function classifyRejection({ code, details }: ConcordError): FailureCause {
+  return REJECTION_CAUSES[code] ?? (details['cause'] === 'mtu' ? 'mtu' : 'rejected');
 }
 
 /** Why a node's certificate was rejected: it is not from the secret's CA, names another cluster, or does not verify. */

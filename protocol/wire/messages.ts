@@ -450,6 +450,8 @@ export const MESSAGES = {
    * unknown, or if the member advertises no host name. Sent on change and on connect. Needs entries of version 9.
    */
   direct_addresses: message(76, 'peer', { members }),
+  /** Large packets have stalled between the sender and a member. Needs entries of version 10. */
+  path_stalled: message(77, 'peer', { member: id }),
 } as const;
 
 /** A snapshot's state at its receiver. `declined`: it is useless or cannot continue, so the leader offers another. */

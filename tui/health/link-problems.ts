@@ -19,6 +19,7 @@ type LinkFailureReport = LinkFailure & { readonly reporter: string };
 
 /** Most informative cause first: a node that rejects a connection is at least running. */
 const CAUSES_BY_PRIORITY: readonly LinkFailureCause[] = [
+  'mtu',
   'certificate',
   'rejected',
   'wrong_cluster',
@@ -36,11 +37,17 @@ export function absentMemberProblem(status: ClusterStatus, member: MemberStatus,
   const [first] = reports;
   const mayBePartitioned = condition === 'down' && member.hasProcess !== false && first && first.cause !== 'refused';
   const removalNote = isLeaving(status, id) ? ', and is being removed' : '';
+  const state = `${condition}${mayBePartitioned ? ' or partitioned' : ''}${mtuNote(first)}`;
   return {
-    description: `${id} is ${condition}${mayBePartitioned ? ' or partitioned' : ''}${reason === '' ? '' : `: ${reason}`}${removalNote}`,
+    description: `${id} is ${state}${reason === '' ? '' : `: ${reason}`}${removalNote}`,
     remedy: member.advice ?? absentMemberAdvice(member, first, hasQuorum),
     ...(first && { linkFailureCause: describeLinkFailures(reports) }),
   };
+}
+
+/** `health` prints no causes, but small probes such as `ping` would contradict its finding. */
+function mtuNote(report: LinkFailure | undefined): string {
+  return report?.cause === 'mtu' ? ' (large packets are lost: check the MTU)' : '';
 }
 
 function absentMemberAdvice(
@@ -86,7 +93,7 @@ export function linkProblems(status: ClusterStatus, { id, state }: MemberStatus)
     .map((other) => {
       const report = failureReportsFor(status, other.id).find(({ reporter }) => reporter === id);
       return {
-        description: `${id} has no connection to ${other.id}`,
+        description: `${id} has no connection to ${other.id}${mtuNote(report)}`,
         remedy: linkAdvice(other.id, report),
         ...(report && { linkFailureCause: describeLinkFailures([report]) }),
       };
@@ -106,6 +113,8 @@ function linkAdvice(id: string, report: LinkFailure | undefined): Text {
     case 'wrong_cluster':
     case 'wrong_node':
       return `a node other than ${id} listens at ${report.address}: check the addresses and data directories in the settings`;
+    case 'mtu':
+      return `correct the MTU of the network at ${report.address}, or allow ICMP "fragmentation needed" there: the nodes reconnect by themselves`;
     case 'rejected':
       return 'one node rejects the other: the logs of both give the reason';
     default:
@@ -141,7 +150,7 @@ function describeLinkFailures(reports: readonly LinkFailureReport[]): string {
     .filter((report, i) => report.cause !== reports[i - 1]?.cause)
     .map(({ cause, address, message }) => {
       const nodes = formatList(reports.filter((other) => other.cause === cause).map(({ reporter }) => reporter));
-      return `${nodes} cannot connect to ${address} (${cause === 'dns' ? 'DNS' : cause.replace('_', ' ')}: ${message})`;
+      return `${nodes} cannot connect to ${address} (${cause === 'dns' || cause === 'mtu' ? cause.toUpperCase() : cause.replace('_', ' ')}: ${message})`;
     })
     .join('; ');
 }

@@ -25,6 +25,12 @@ export interface PathTestHost {
   onFailed(test: PathTest): void;
 }
 
+/** The pong with the id `correlation` shows that large packets have passed in both directions. */
+export function sendLargePings(send: (message: WireMessage) => void, correlation: number): void {
+  for (let i = 0; i < PATH_TEST_PINGS; i++) send({ kind: 'ping', correlation: PATH_TEST_CORRELATION_ID });
+  send({ kind: 'ping', correlation });
+}
+
 /** Each connection has its own tester, which runs one test at a time. */
 export class PathTester {
   readonly #timers: TimerHeap;
@@ -49,10 +55,8 @@ export class PathTester {
 
   start(test: PathTest): void {
     this.#test = test;
-    if (test === 'large packets')
-      for (let i = 0; i < PATH_TEST_PINGS; i++)
-        this.#host.send({ kind: 'ping', correlation: PATH_TEST_CORRELATION_ID });
-    this.#host.send({ kind: 'ping', correlation: PROBE_CORRELATION_ID });
+    if (test === 'large packets') sendLargePings((message) => this.#host.send(message), PROBE_CORRELATION_ID);
+    else this.#host.send({ kind: 'ping', correlation: PROBE_CORRELATION_ID });
     this.#wait();
   }
 

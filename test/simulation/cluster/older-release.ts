@@ -24,6 +24,7 @@ const MIN_VERSION_BY_MESSAGE: Readonly<Record<string, number>> = {
   eviction_budget: 9,
   latency: 9,
   direct_addresses: 9,
+  path_stalled: 10,
   behind: 3,
   stopping: 3,
   replica_stopped: 4,

@@ -42,6 +42,8 @@ export class SimulatedNetwork {
    * connections count as having a certificate.
    */
   hasCertificates = false;
+  /** The size of a TLS handshake's packets. If a path drops them, TCP connects, but the socket never opens. */
+  handshake_bytes = 0;
   /** Called whenever a frame is sent between members. */
   tap: ((from: string, to: string, body: Buffer) => void) | null = null;
   /** Called for every frame between members with its delay in ms, or with null if it is lost or blocked. */
@@ -250,6 +252,16 @@ export class SimulatedNetwork {
     const host = this.#listeners.get(address);
     if (host === undefined) {
       initiator.emitClose(Object.assign(new Error(`connect ECONNREFUSED ${address}`), { code: 'ECONNREFUSED' }));
+      acceptor.onProcessExit(false);
+      return;
+    }
+    if (
+      [
+        [from, machine],
+        [machine, from],
+      ].some(([a = '', b = '']) => this.isPacketTooLarge(a, b, this.handshake_bytes))
+    ) {
+      initiator.process?.run(() => initiator.handlers?.established?.());
       acceptor.onProcessExit(false);
       return;
     }
