@@ -67,4 +67,13 @@ describe('the TUI on a secured cluster', function () {
     await secured.cluster.start('n2');
     await terminal.waitForText('CONNECTED: health');
   });
+
+  it('shows the health again if `read all` is granted and one node restarts', async () => {
+    await open('promoted', 'write lock=team:*');
+    await terminal.until('three nodes', (screen) => screen.text().match(/n\d . connected/g)?.length === 3);
+    await secured.operator.command('user.set', ['promoted', [['read', 'all', '']], 2, null, 0]);
+    await secured.cluster.stop('n2');
+    await secured.cluster.start('n2');
+    await terminal.waitForText('any one node can fail');
+  });
 });

@@ -17,7 +17,10 @@ export function pollQueues(getCluster: () => Promise<Cluster>, store: ScreenStor
   const controller = new AbortController();
   const options = { signal: controller.signal, timeout_ms: POLL_INTERVAL_MS };
   let timer: Timer | undefined;
+  let isActive = false;
   const poll = async () => {
+    isActive = isStatusForbidden(store.get());
+    if (!isActive) return;
     const cluster = await getCluster().catch(() => undefined);
     if (cluster === undefined) return;
     const pages = await Promise.allSettled(
@@ -34,9 +37,7 @@ export function pollQueues(getCluster: () => Promise<Cluster>, store: ScreenStor
     if (!pages.some(isForbidden)) timer = clock.after(POLL_INTERVAL_MS, () => void poll());
   };
   const unsubscribe = store.subscribe(() => {
-    if (!isStatusForbidden(store.get())) return;
-    unsubscribe();
-    void poll();
+    if (!isActive) void poll();
   });
   return () => {
     controller.abort();

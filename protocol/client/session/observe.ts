@@ -91,6 +91,10 @@ export class NodeObservers implements ClientService {
       this.#onForbidden(link, String(state.revoked));
       return;
     }
+    if (observed.down?.forbidden) {
+      observed.down = undefined;
+      this.#emit({ kind: 'up', node: link.node, address: link.address });
+    } else if (whole) this.#retryForbidden();
     const previous = whole ? undefined : observed.state;
     const groups = Object.entries({ ...previous?.groups, ...state.groups }).filter(([, group]) => group !== null);
     observed.state = { ...previous, ...state, groups: Object.fromEntries(groups) };
@@ -118,6 +122,13 @@ export class NodeObservers implements ClientService {
       if (response.kind === 'failure' && response.code === 'FORBIDDEN') this.#onForbidden(link, response.message);
     };
     link.send({ kind: 'subscribe', correlation: link.register({ onResponse, onLost() {} }), interval_ms });
+  }
+
+  /** Called when a node accepts a new subscription, which shows that this user has gained the permission. */
+  #retryForbidden(): void {
+    for (const link of this.#connection.links.all)
+      if (link.isUp && this.#observedByNode.get(link.node)?.down?.forbidden)
+        this.#subscribe(link, this.#updateInterval_ms);
   }
 
   /** Reports a node as down if it does not permit this user to read its status. */

@@ -22,7 +22,7 @@ export function applyObservation(nodes: NodeViews, observation: Observation, at:
   const node = ownValue(nodes, observation.node);
   if (!node && Object.keys(nodes).length >= SCREEN_LIMITS.nodes_max) return nodes;
   const known = node ?? emptyNodeView(observation.node, at);
-  const next = { ...nodes, [observation.node]: updateNode(known, observation, at) };
+  const next = syncPermission({ ...nodes, [observation.node]: updateNode(known, observation, at) }, at);
   const changesMembers =
     observation.kind === 'gone' || (observation.kind === 'status' && observation.state.members !== undefined);
   const synced = changesMembers ? syncMembers(next, at) : next;
@@ -84,6 +84,18 @@ function updateNode(node: NodeView, observation: Observation, at: number): NodeV
     case 'gone':
       return { ...emptyNodeView(node.id, at), address: node.address, process: node.process };
   }
+}
+
+/** A node that is down cannot report that the user has lost or gained `read all`, so it follows the connected nodes. */
+function syncPermission(nodes: NodeViews, at: number): NodeViews {
+  const connected = Object.values(nodes).filter(({ link }) => link === 'up');
+  const isForbidden = connected.some((node) => node.isForbidden);
+  if (!isForbidden && connected.every(({ heard }) => heard === null)) return nodes;
+  const next = { ...nodes };
+  for (const { id, address, link, linkSince, reason, process, isForbidden: wasForbidden } of Object.values(nodes))
+    if (link === 'down' && (wasForbidden ?? false) !== isForbidden)
+      next[id] = { ...emptyNodeView(id, at), address, link, linkSince, reason, process, isForbidden };
+  return next;
 }
 
 function isJustStarted({ process }: NodeView, at: number): boolean {
