@@ -129,6 +129,11 @@ export class Client implements Cluster {
     return this.#connection.links.all.filter(({ isUp }) => isUp).map(({ dialRoute }) => dialRoute.address);
   }
 
+  /** Replaces the addresses from `connect()`, and dials those that have no link. */
+  setSeeds(addresses: readonly string[]): void {
+    this.#connection.links.start(addresses);
+  }
+
   get groups(): readonly string[] {
     return allGroupNames(this.#connection.links.shards);
   }

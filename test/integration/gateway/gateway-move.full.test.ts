@@ -36,6 +36,33 @@ describe('a secured cluster whose members change', () => {
     }
   });
 
+  it('returns to its configured address for a user who logged in while no node was there', async () => {
+    await using secured = await CertifiedCluster.make({ nodes: 1 });
+    const { cluster, operator } = secured;
+    const [configured = ''] = cluster.addresses;
+    const createUser = (name: string) => secured.createUser(name, 'write queue=mail');
+    const [worker, billing] = [await createUser('worker'), await createUser('billing')];
+    const gateway = await new GatewayProcess([configured]).ready();
+    const isServed = async (secret: string) =>
+      (await gateway.call('GET /queues/mail/counts', undefined, { authorization: `Bearer ${secret}` })).status === 200;
+    try {
+      expect(await isServed(worker)).to.equal(true);
+      await cluster.join('n2');
+      await until('n2 is a member', () => operator.members.some(({ id, connected }) => id === 'n2' && connected));
+      await operator.command('member.leave', ['n1']);
+      await until('n1 has exited', () => cluster.node('n1').pid === 0);
+      expect(await isServed(billing)).to.equal(true);
+
+      // As if a DNS name in `--connect` led to members that have all moved at once.
+      await cluster.stop('n2');
+      await cluster.node('n2').start({ listen: configured });
+      await until('the first user is served', () => isServed(worker));
+      await until('the second user is served', () => isServed(billing));
+    } finally {
+      await gateway.stop();
+    }
+  });
+
   it('accepts an invitation while the first member that it names is down', async () => {
     await using secured = await CertifiedCluster.make();
     const { cluster, operator } = secured;

@@ -114,6 +114,8 @@ export class ClientPool {
     cluster.onConnectionChange(({ state, error }) => {
       const subject = secret ? `the client of user ${secret.split('@')[0]}` : 'the client';
       if (state !== 'closed') this.#log(`${subject} is ${state}${error ? `: ${error.message}` : ''}`);
+      // The login may have skipped a configured address, which can lead to members that have all moved at once.
+      if (state === 'disconnected') cluster.setSeeds(this.#options.nodes);
       if (state !== 'refused') return;
       client.refusal = error;
       this.#remove(hash);
