@@ -84,6 +84,9 @@ function readNodeCredentials(paths: CertificatePaths): Credentials {
   try {
     return readCredentials(paths);
   } catch (error) {
-    throw new ConcordError('BAD_CONFIG', `cannot load the certificate of this node: ${(error as Error).message}`);
+    throw new ConcordError(
+      'BAD_CONFIG',
+      `cannot load the certificate of this node: ${(error as Error).message}. Until the files are fixed, log in with --secret-file and an operator's secret`,
+    );
   }
 }

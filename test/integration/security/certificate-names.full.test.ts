@@ -88,6 +88,18 @@ describe('the name in the certificates of a cluster', () => {
     expect(readdirSync(cluster.node('n1').plan.data).filter((name) => classifyNodeFile(name) === null)).to.eql([]);
   });
 
+  it('lets an operator log in with their secret while the certificate on disk is refused, as the error advises', async () => {
+    install(NAME);
+    await start(1);
+    const file = join(directory, 'operator.secret');
+    writeFileSync(file, issueSecret('operate'), { mode: 0o600 });
+    install(OTHER);
+    await reload('certificate not taken');
+    expect(run(CLI_PROGRAM, 'nodes').output).to.include('--secret-file');
+    expect(run(CLI_PROGRAM, 'nodes', '--secret-file', file)).to.include({ status: 0 });
+    expect(run(CLI_PROGRAM, 'doctor', '--secret-file', file).output).to.include(`cert is not valid for ${NAME}`);
+  });
+
   it('keeps the name after a reordering: at a reload, a restart, in the CLI, and on a node that joins', async () => {
     install(NAME, OTHER);
     await start(1);
