@@ -281,6 +281,25 @@ tests:
           - { labels: '{alertname="ConcordReplicaStopped", cluster="a"}', value: 1 }
           - { labels: '{alertname="ConcordCertificateEnds", cluster="a"}', value: 1 }
 
+  - name: an expiring CA is named apart from a node certificate, also beside a node that reports no CA
+    interval: 1m
+    input_series:
+      - { series: 'concord_certificate_end_time_seconds{job="concord", cluster="a", node="n1", expiring_ca="CN=Issuing"}', values: "86400x5" }
+      - { series: 'concord_certificate_end_time_seconds{job="concord", cluster="a", node="n2", expiring_ca=""}', values: "172800x5" }
+      - { series: 'concord_certificate_end_time_seconds{job="concord", cluster="a", node="n3"}', values: "259200x5" }
+    alert_rule_test:
+      - alertname: ConcordCertificateEnds
+        eval_time: 0m
+        exp_alerts:
+          - exp_labels: { cluster: a, expiring_ca: CN=Issuing, severity: critical }
+            exp_annotations:
+              summary: The CA certificate CN=Issuing of a expires in 1d 0h 0m 0s
+              description: &renewal After the certificate expires, no new connections can be established. Write a renewed certificate to the files that the cert, key and ca settings name; nodes reload them every minute. See node/docs/certificates.md.
+          - exp_labels: { cluster: a, severity: critical }
+            exp_annotations:
+              summary: A node certificate of a expires in 2d 0h 0m 0s
+              description: *renewal
+
   - name: low disk space warns, unless much is left or the disk is already full
     interval: 1m
     input_series:
