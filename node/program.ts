@@ -174,8 +174,14 @@ async function main(args: readonly string[]): Promise<void> {
       onNameNotStored: (error) => log.event('certificate name not stored', { error: error.message }),
     });
     process.on('SIGHUP', () => void certificate.reload());
-    await certificate.preferName(await (await import('./startup/tls-name.js')).askForTlsName(config, credentials));
-    return { network, certificate };
+    const { askForTlsName } = await import('./startup/tls-name.js');
+    let clusterName = '';
+    const learnName = async () => {
+      clusterName ||= await askForTlsName(config, network.credentials);
+      await certificate.preferName(clusterName);
+    };
+    await learnName();
+    return { network, certificate, learnName };
   };
   const onLockResult = async (isAcquired: boolean) => {
     if (!isAcquired) {
@@ -256,7 +262,9 @@ async function main(args: readonly string[]): Promise<void> {
       const listenError = await probePort(config.listen);
       if (listenError !== null) throw portError(config.listen, listenError);
       const { join } = await import('./startup/join.js');
-      await join(env, config, () => terminal?.print(`waiting to join the cluster through ${config.join.join(', ')}`));
+      const onRequest = () => terminal?.print(`waiting to join the cluster through ${config.join.join(', ')}`);
+      // The members can have been unreachable when this node first asked for the name.
+      if (await join(env, config, onRequest)) await tls?.learnName();
       start();
     }
   };

@@ -28,19 +28,20 @@ export interface JoinOptions extends IdentityOptions {
 
 /**
  * Makes the node a member, unless it already is one. It can then be booted without a list of members. `onRequest`
- * is called before the node waits for the cluster.
+ * is called before the node waits for the cluster. Returns false if the node was already a member.
  * @throws ConcordError START_FAILED, or the error with which the cluster rejects the node
  */
-export async function join(env: Environment, options: JoinOptions, onRequest?: () => void): Promise<void> {
+export async function join(env: Environment, options: JoinOptions, onRequest?: () => void): Promise<boolean> {
   const loaded = await fromCallbackNonNull<LoadedIdentity>((done) => loadIdentity(env, options, done));
   // Persist the identity before any peer learns it.
   const identity = loaded.stored ?? loaded.identity;
   if (loaded.stored === null)
     await fromCallback<Identity | null>((done) => persistIdentity(env.files, options.data, loaded, done));
   // An existing member must not wait for the cluster, which may need it for a quorum. It reports a new address later.
-  if (hasMembersDigest(identity)) return;
+  if (hasMembersDigest(identity)) return false;
   onRequest?.();
   await requestAdmission(env, options, identity);
+  return true;
 }
 
 async function requestAdmission(env: Environment, options: JoinOptions, identity: Identity): Promise<void> {

@@ -4,6 +4,7 @@ import { existsSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'nod
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
+import { identityPath } from '../../../node/storage/identity.js';
 import { classifyNodeFile } from '../../../node/storage/node-files.js';
 import { toEnvVarName } from '../../../protocol/config/settings.js';
 import {
@@ -114,6 +115,19 @@ describe('the name in the certificates of a cluster', () => {
     await cluster.join('n2');
     await waitForName('n2', NAME);
     await expectAccess(secret);
+  });
+
+  it('takes the name from a member that responds only after a joining node has first asked for it', async () => {
+    install(NAME, OTHER);
+    await start(1);
+    await cluster.stop('n1');
+    install(OTHER, NAME);
+    const joining = cluster.join('n2');
+    const identity = identityPath(join(cluster.directory, 'n2'));
+    await until('n2 has stopped asking, and requests admission', () => existsSync(identity), undefined, 40_000);
+    await Promise.all([cluster.start('n1'), joining]);
+    await until('n2 has stored a name', () => storedName('n2') !== '');
+    expect(storedName('n2')).to.equal(NAME);
   });
 
   it('takes the name from another member if the data directory has none, as after release 0.9.0', async () => {
