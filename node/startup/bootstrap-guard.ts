@@ -62,7 +62,8 @@ export function explainLostData(error: Error, location: NodeIdAndDirectory & Pic
 
 /** Records in the data directory which backup it came from, because the backup's own folder can be read-only. */
 export function recordOrigin({ data, from }: Pick<NodeConfig, 'data' | 'from'>): void {
-  writeFileSync(join(data, ORIGIN_FILE), from, { flush: true });
+  // The next start with a pipe brings new data, so it is no restart.
+  if (isRegularFile(from)) writeFileSync(join(data, ORIGIN_FILE), from, { flush: true });
 }
 
 /** @throws ConcordError BAD_CONFIG unless the existing node was restored from `from`, which makes this a restart */
@@ -78,13 +79,16 @@ export function checkOrigin(config: NodeIdAndDirectory & Pick<NodeConfig, 'from'
 export function recordRestore(config: NodeIdAndDirectory & Pick<NodeConfig, 'from'>): boolean {
   try {
     // A pipe cannot be restored twice by accident, and a deleted backup cannot be restored at all.
-    const isFile = statSync(config.from, { throwIfNoEntry: false })?.isFile() === true;
-    if (!isFile || /^\/(dev\/(stdin|fd\/)|proc\/)/.test(config.from) || wasRestored(config)) return true;
+    if (!isRegularFile(config.from) || wasRestored(config)) return true;
     appendFileSync(restoreLogPath(config.from), restoreLogLine(config), { flush: true });
     return true;
   } catch {
     return false;
   }
+}
+
+function isRegularFile(path: string): boolean {
+  return statSync(path, { throwIfNoEntry: false })?.isFile() === true && !/^\/(dev\/(stdin|fd\/)|proc\/)/.test(path);
 }
 
 function wasRestored(config: NodeIdAndDirectory & Pick<NodeConfig, 'from'>): boolean {

@@ -76,6 +76,12 @@ describe('a node with an empty data directory', () => {
       expect(() => checkOrigin({ ...config, from: join(directory, 'friday.backup') })).to.throw(/was not restored/);
     });
 
+  it('refuses a backup from standard input on a used directory, even if the node was restored from there', () => {
+    const { config } = loadSettings('from: /dev/stdin\n');
+    recordOrigin(config);
+    expect(() => checkOrigin(config)).to.throw(/was not restored/);
+  });
+
   it("stops if a peer that joined after the bootstrap knows this node's ID with a different incarnation", () => {
     const bootstrap = new Bootstrap(newIdentity('shop', 'n1', 'new'), ['n1', 'n2', 'n3'], 1);
     const peer = { id: 'n4', cluster: 'shop#1', incarnation: 'a', bootstrapped: true, recorded: 'old' };
