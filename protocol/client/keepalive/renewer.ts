@@ -71,6 +71,7 @@ export function createRenewer({ scheduler, network }: RenewerEnvironment): Sessi
   /** A connection of the keepalive thread. It has at most one keepalive in flight. */
   interface Channel {
     readonly routeKey: string;
+    isWelcomed: boolean;
     /** True if the node's welcome allows further keepalives. Otherwise other clients may need the connection's slot. */
     isReusable: boolean;
     /** Sends a keepalive unless one is under way. Returns false if the connection may not reach its node. */
@@ -119,7 +120,6 @@ export function createRenewer({ scheduler, network }: RenewerEnvironment): Sessi
 
   function openChannel(renewal: Renewal, route: KeepaliveRoute, routeKey: string): void {
     const { question, yes, renewed, ttl_ms, trust } = renewal.session;
-    let isWelcomed = false;
     /** True if the node has accepted the TCP connection or, after its welcome, has responded to the last ping. */
     let isReachable = false;
     /** When the keepalive in flight was sent. Undefined if there is none. */
@@ -146,7 +146,8 @@ export function createRenewer({ scheduler, network }: RenewerEnvironment): Sessi
     const onEstablished = () => {
       if (route.isShared) return;
       isReachable = true;
-      closeOthers((other) => other.routeKey === routeKey && !other.isReusable);
+      // A welcomed connection stays open, because a slow node responds to its keepalive first.
+      closeOthers((other) => other.routeKey === routeKey && !other.isWelcomed);
     };
     const onResponse = (isRenewed: boolean) => {
       if (isRenewed) {
@@ -164,8 +165,8 @@ export function createRenewer({ scheduler, network }: RenewerEnvironment): Sessi
     const onFrame = (frame: Buffer) => {
       const messageNumber = frame[5];
       // Wait for the welcome (the first frame), because a relaying node does not forward earlier data.
-      if (!isWelcomed) {
-        isWelcomed = true;
+      if (!channel.isWelcomed) {
+        channel.isWelcomed = true;
         isReachable = true;
         channel.isReusable = frame.includes(FEATURE_KEEPALIVE_REUSE);
         ask();
@@ -175,9 +176,10 @@ export function createRenewer({ scheduler, network }: RenewerEnvironment): Sessi
     };
     const channel: Channel = {
       routeKey,
+      isWelcomed: false,
       isReusable: false,
       renew() {
-        if (!isWelcomed) return isReachable;
+        if (!channel.isWelcomed) return isReachable;
         const isUnderWay = isReachable || sent_ms === undefined;
         if (sent_ms === undefined) ask();
         // The pong distinguishes a leader that is slow to respond from a connection that was lost without notice.

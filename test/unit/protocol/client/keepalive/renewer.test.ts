@@ -3,6 +3,8 @@
 import { expect } from 'chai';
 import { type Cluster, connect } from '../../../../../protocol/client/index.js';
 import { createRenewer } from '../../../../../protocol/client/keepalive/renewer.js';
+import type { Socket, SocketHandlers } from '../../../../../protocol/platform/env.js';
+import { FEATURE_KEEPALIVE_REUSE } from '../../../../../protocol/wire/messages.js';
 import { FakeCluster } from '../../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../../support/client/fake-env.js';
 import { stub } from '../../../../support/stub.js';
@@ -33,6 +35,56 @@ describe('session renewer', () => {
     expect(connections).to.equal(1);
     renew(1, session(8, 'a:1'));
     expect(connections, 'a new session').to.equal(2);
+  });
+
+  describe('with a slow leader', () => {
+    const YES = Buffer.of(0, 0, 0, 2, 0x93, 21);
+    const frameOf = (text: string) => Buffer.concat([Buffer.of(0, 0, 0, text.length), Buffer.from(text)]);
+    let env: FakeEnv;
+    let renewed: BigInt64Array<SharedArrayBuffer>;
+    let sendTimes_ms: number[];
+
+    /** Starts a renewer whose leader welcomes it at once, and then responds to keepalives, but not pings, late. */
+    function start(welcome: string, delay_ms: number): void {
+      env = new FakeEnv(1);
+      renewed = new BigInt64Array(new SharedArrayBuffer(16));
+      sendTimes_ms = [];
+      const { scheduler } = env;
+      const connect = (_: string, handlers: SocketHandlers) => {
+        scheduler.after(1, () => handlers.open());
+        const write = (bytes: Buffer) => {
+          if (bytes.toString() === 'hello') scheduler.after(1, () => handlers.data(frameOf(welcome)));
+          if (bytes.toString() === 'keepalive') {
+            sendTimes_ms.push(scheduler.now());
+            scheduler.after(delay_ms, () => handlers.data(YES));
+          }
+          return true;
+        };
+        return stub<Socket>({ write, destroy() {} });
+      };
+      const ways = [{ address: 'a:1', hello: Buffer.from('hello') }];
+      const session = { ttl_ms: TTL_MS, renewed, ways, trust: null, question: Buffer.from('keepalive'), yes: YES };
+      createRenewer({ scheduler, network: { connect } })(1, session);
+    }
+
+    for (const [kind, welcome] of [
+      ['allows', FEATURE_KEEPALIVE_REUSE],
+      ['does not allow', 'welcome'],
+    ] as const) {
+      it(`counts a late response from when its keepalive was sent, if the node ${kind} reuse`, async () => {
+        start(welcome, 0.3 * TTL_MS);
+        await env.pass(0.85 * TTL_MS);
+        expect(sendTimes_ms.length, 'a second connection is tried meanwhile').to.be.above(1);
+        expect(Number(renewed[1]) / 1000).to.be.closeTo(sendTimes_ms[0] ?? 0, 0.001);
+      });
+
+      it(`ignores a response that arrives after its timeout, if the node ${kind} reuse`, async () => {
+        start(welcome, 0.8 * TTL_MS);
+        await env.pass(3 * TTL_MS);
+        expect(sendTimes_ms.length).to.be.above(1);
+        expect(renewed[1]).to.equal(0n);
+      });
+    }
   });
 });
 
