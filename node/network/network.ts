@@ -143,7 +143,7 @@ export class NodeNetwork {
     return this.#handshakes.skippedCount;
   }
 
-  /** At this number of pending handshakes, a new connection evicts the oldest. */
+  /** At this number of pending handshakes, a new connection evicts another or is rejected. */
   get handshakes_max(): number {
     return this.slots.limits.handshakes;
   }

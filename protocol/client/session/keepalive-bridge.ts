@@ -97,7 +97,7 @@ export class KeepaliveBridge {
     this.#refreshSecret(sent_ms);
   }
 
-  /** Reloads the secret, because the keepalive thread opens its own connections and needs a new secret after a CA change. */
+  /** Reloads the secret, because the keepalive thread's connections need a new secret after a CA change. */
   #refreshSecret(now_ms: number): void {
     if (
       !this.#isActive ||

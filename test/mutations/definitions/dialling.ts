@@ -8,6 +8,9 @@ const LINKS = 'protocol/client/links/links.ts';
 const RENEWER = 'protocol/client/keepalive/renewer.ts';
 const TLS_SOURCE = 'a fleet of 2,000 TLS clients that lost its locks';
 const ATTEMPTS_TEST = 'test/simulation/scenarios/network/connection-attempts.ci.test.ts';
+const RENEWER_TEST = 'test/unit/protocol/client/keepalive/renewer.test.ts';
+const RETURNING_CLIENTS = 'node/monitoring/returning-clients.ts';
+const RETURNING_CLIENTS_TEST = 'test/simulation/scenarios/network/returning-clients.ci.test.ts';
 
 export const DIALLING_MUTATIONS: readonly Mutation[] = [
   {
@@ -45,8 +48,16 @@ export const DIALLING_MUTATIONS: readonly Mutation[] = [
     name: 'keepalive-thread-trusts-lost-connection',
     description: 'The keepalive thread waits on a connection that the network has lost, so the session expires.',
     source: TLS_SOURCE,
-    edits: [{ file: RENEWER, before: 'return isUnderWay;', after: 'return isUnderWay || isWelcomed;' }],
+    edits: [{ file: RENEWER, before: 'return isUnderWay;', after: 'return isUnderWay || channel.isWelcomed;' }],
     caughtBy: { file: ATTEMPTS_TEST, title: 'loses the open connections without notice after 10000 ms' },
+  },
+  {
+    name: 'keepalive-thread-credits-later-keepalive',
+    description:
+      'The keepalive thread credits a late response to a later keepalive, so its lease outlasts the session.',
+    source: TLS_SOURCE,
+    edits: [{ file: RENEWER, before: 'if (sent_ms === undefined) ask();', after: 'ask();' }],
+    caughtBy: { file: RENEWER_TEST, title: 'counts a late response from when its keepalive was sent' },
   },
   {
     name: 'keepalive-thread-stays-at-balanced-follower',
@@ -79,6 +90,35 @@ export const DIALLING_MUTATIONS: readonly Mutation[] = [
     caughtBy: {
       file: 'test/unit/protocol/tls/tls-trust.test.ts',
       title: 'replaced by a valid one before the reconnect',
+    },
+  },
+  {
+    name: 'readiness-prolongs-outage',
+    description: 'Nodes that have restarted together all wait for their clients, so a load balancer has no ready node.',
+    source: TLS_SOURCE,
+    edits: [
+      {
+        file: RETURNING_CLIENTS,
+        before: "features.get(id, 'start') === ownValue(options.identity.met, id)",
+        after: "features.get(id, 'start') !== ownValue(options.identity.met, options.id)",
+      },
+    ],
+    caughtBy: { file: RETURNING_CLIENTS_TEST, title: 'does not wait after a restart of' },
+  },
+  {
+    name: 'storm-evicts-started-handshake',
+    description: 'At the limit, each new connection evicts a TLS handshake in progress, so that none completes.',
+    source: TLS_SOURCE,
+    edits: [
+      {
+        file: 'node/network/pending-handshakes.ts',
+        before: 'this.#now() + STARTED_GRACE_MS',
+        after: 'this.#now() - STARTED_GRACE_MS',
+      },
+    ],
+    caughtBy: {
+      file: 'test/unit/node/network/connections-max.test.ts',
+      title: 'give no new connection the place of a started handshake',
     },
   },
 ];

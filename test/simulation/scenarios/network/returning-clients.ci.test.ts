@@ -61,6 +61,28 @@ describe('readiness after a restart under a fleet of clients', () => {
       expect(fleet.lostLocks).to.equal(0);
     });
 
+  for (const fault of ['kill', 'cutPower'] as const)
+    it(`waits for clients whose redial pause has grown during two minutes after \`${fault}\``, async () => {
+      await start();
+      cluster[fault]('n3');
+      await cluster.advance(120_000);
+      cluster.start('n3');
+      await untilReady(['n3']);
+      await cluster.advance(50);
+      expect(fleet.countConnectedTo('n3')).to.equal(CLIENTS);
+    });
+
+  it('waits on each node of a cluster in which some nodes are no voters of the coordination group', async () => {
+    await start(5, { nodeIds: ['n1', 'n2', 'n3', 'n4', 'n5', 'n6', 'n7'] });
+    for (const id of ['n1', 'n7']) {
+      cluster.network.throttleAccepts(id, 200);
+      await restart(id);
+      await untilReady([id]);
+      await cluster.advance(50);
+      expect(fleet.countConnectedTo(id), id).to.equal(5);
+    }
+  });
+
   it('reports the awaited clients in the status, also without the HTTP port', async () => {
     await start(CLIENTS, { probesQuorum: false });
     for (const name of fleet.names) cluster.processOf(name).pause();
