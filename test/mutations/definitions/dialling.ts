@@ -42,14 +42,14 @@ export const DIALLING_MUTATIONS: readonly Mutation[] = [
     description: "A client opens further connections to a node while its first waits in that node's accept queue.",
     source: TLS_SOURCE,
     edits: [{ file: DIALER, before: "relay === '' && !mayBeBalanced", after: "relay === '' && mayBeBalanced" }],
-    caughtBy: { file: ATTEMPTS_TEST, title: 'from the event loop are one for each node' },
+    caughtBy: { file: ATTEMPTS_TEST, title: 'are one for each node while all nodes are busy' },
   },
   {
     name: 'keepalive-thread-trusts-lost-connection',
     description: 'The keepalive thread waits on a connection that the network has lost, so the session expires.',
     source: TLS_SOURCE,
     edits: [{ file: RENEWER, before: 'return isUnderWay;', after: 'return isUnderWay || channel.isWelcomed;' }],
-    caughtBy: { file: ATTEMPTS_TEST, title: 'loses the open connections without notice after 10000 ms' },
+    caughtBy: { file: ATTEMPTS_TEST, title: 'stay few and keep the lock if the leader' },
   },
   {
     name: 'keepalive-thread-credits-later-keepalive',
@@ -80,7 +80,10 @@ export const DIALLING_MUTATIONS: readonly Mutation[] = [
         after: 'const KEEPALIVE_REUSE_FRACTION = 2;',
       },
     ],
-    caughtBy: { file: 'test/simulation/scenarios/network/full-node.ci.test.ts', title: 'take turns as their proxy' },
+    caughtBy: {
+      file: 'test/simulation/scenarios/network/full-node.ci.test.ts',
+      title: 'than its reserve holds take turns',
+    },
   },
   {
     name: 'client-trusts-unverified-certificate',

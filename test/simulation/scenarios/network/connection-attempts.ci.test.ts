@@ -34,7 +34,7 @@ describe("a client's connection attempts", () => {
       await cluster.advance(2000);
     });
 
-    it('are one for each node while all nodes accept connections without responding', async () => {
+    it('are one for each node while all nodes are busy', async () => {
       for (const id of cluster.ids) cluster.pause(id);
       expect(await countAttempts(15_000)).to.equal(3);
     });
