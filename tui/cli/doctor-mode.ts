@@ -129,7 +129,7 @@ const CLUSTER_NOT_CHECKED: ClusterCheck = {
 async function checkCluster(options: GlobalOptions, ownProcess: OwnNodeProcess | null = null): Promise<ClusterCheck> {
   let handle: ClusterHandle | undefined;
   try {
-    // Unusable certificate files are a finding, and must not hide the other checks.
+    // On a node's machine, unusable certificate files are a finding, and must not hide the other checks.
     handle = createClusterHandle(options);
     const call = new CommandCall(
       { node: null, line: 'doctor', flags: {} },
@@ -162,7 +162,7 @@ async function checkCluster(options: GlobalOptions, ownProcess: OwnNodeProcess |
       runningPids: getRunningPids(status),
     };
   } catch (thrown) {
-    if (!(thrown instanceof ConcordError)) throw thrown;
+    if (!(thrown instanceof ConcordError) || (handle === undefined && ownProcess === null)) throw thrown;
     const { code } = thrown;
     const message = options.place.render(errorTextOf(thrown));
     const finding =
