@@ -96,6 +96,7 @@ export class Dialer {
   readonly #relays = new RelaySelector(() => this.#owner.listRelays(this.#link.node));
   #hedge: { readonly connection: Connection; readonly route: DialRoute } | undefined;
   #hedgeCount = 0;
+  #hasHedged = false;
   #hedgeBackoffEnd_ms = 0;
   /** True if a hedged attempt is due, but waits until the client needs the member. */
   #isHedgeDeferred = false;
@@ -154,8 +155,12 @@ export class Dialer {
     return this.#isDispensable && !this.#directPause.isOver(false);
   }
 
+  get #isDemanded(): boolean {
+    return this.#timers.now() < this.#demandEnd_ms;
+  }
+
   get #need(): MemberNeed {
-    return this.#timers.now() < this.#demandEnd_ms ? 'certain' : this.#owner.needFor(this.#link.node);
+    return this.#isDemanded ? 'certain' : this.#owner.needFor(this.#link.node);
   }
 
   /** True if the client can wait until another node reports the member's return. */
@@ -208,6 +213,7 @@ export class Dialer {
     this.#stalledAt_ms = this.#dialedAt_ms + CONNECT_STALLED_MS;
     this.#directPause.begin();
     this.#hedgeCount = 0;
+    this.#hasHedged = false;
     this.#relays.onDialStarted();
     this.#hedgeBackoffEnd_ms = 0;
     const failure = this.skipsDirectAttempt ? this.lastFailure : undefined;
@@ -295,7 +301,11 @@ export class Dialer {
     this.#isHedgeDeferred = isPatient && this.#need === 'none';
     if (this.#isHedgeDeferred || this.#isDispensable) return;
     const isWaiting = this.connection?.isAwaitingWelcome === true;
-    const isBackingOff = isWaiting && now_ms < this.#hedgeBackoffEnd_ms;
+    // The queued attempt can have been lost without notice, so a waiting call or a new relay justifies one more at once.
+    const canRelay = this.#need === 'certain' && this.preferredRelay !== '';
+    const isUrgent = this.#isQueuedAtNode && !this.#hasHedged && (this.#isDemanded || canRelay);
+    if (isUrgent) this.#hedgeCount = 0;
+    const isBackingOff = isWaiting && !isUrgent && now_ms < this.#hedgeBackoffEnd_ms;
     if (isBackingOff && !this.isRelayed) return;
     const alternates = this.isRelayed || this.#wasRelayed || isWaiting;
     const useRelay = !isBackingOff && (alternates && this.#hedgeCount++ % 2 === 0 ? !this.isRelayed : this.isRelayed);
@@ -306,7 +316,8 @@ export class Dialer {
     // A second direct attempt joins the same queue, unless the address is a load balancer's. Before its first welcome,
     // the client cannot know that.
     const mayBeBalanced = this.#link.incarnation !== '' && !this.#owner.isMemberAddress(this.address);
-    if (isPatient && relay === '' && !mayBeBalanced) return;
+    if (isPatient && relay === '' && !mayBeBalanced && !isUrgent) return;
+    this.#hasHedged = true;
     this.#hedge?.connection.destroy();
     this.#hedge = { connection: dial(this.#env, route.address, this.#owner.buildHello(route.to), this.#link), route };
   }

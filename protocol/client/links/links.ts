@@ -203,6 +203,11 @@ export class LinkPool implements LinkOwner {
     if (node !== '') for (const link of this.#links) if (link.node === node && !link.isUp) link.demand();
   }
 
+  /** Called for a command that any node can route. If none is connected, one link dials as urgently as for `demand`. */
+  demandAny(): void {
+    if (!this.#links.some(({ isUp }) => isUp)) this.#links.find(({ isConnecting }) => isConnecting)?.demand();
+  }
+
   needFor(node: string): MemberNeed {
     const connected = this.#links.filter(({ isUp }) => isUp);
     if (this.needsAllMembers || connected.length === 0) return 'certain';

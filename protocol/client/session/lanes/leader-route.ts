@@ -72,7 +72,8 @@ export class LeaderRoute {
           : this.#follow
             ? undefined
             : this.#links.firstAvailable();
-      if (chosen === undefined) this.#links.demand(call.node);
+      if (call.node === '') this.#links.demandAny();
+      else if (chosen === undefined) this.#links.demand(call.node);
       if (chosen !== undefined || !this.#follow) return chosen;
     }
     if (this.#leader !== undefined || !this.#canProbeForLeader) return this.#leader;

@@ -39,6 +39,16 @@ describe("a client's connection attempts", () => {
       expect(await countAttempts(15_000)).to.equal(3);
     });
 
+    it('are one more in total if a command waits while all nodes are busy', async () => {
+      await cluster.result(client.queue().enqueue(1));
+      for (const id of cluster.ids) cluster.pause(id);
+      client
+        .queue()
+        .enqueue(2, { timeout_ms: 60_000 })
+        .catch(() => {});
+      expect(await countAttempts(12_000)).to.equal(4);
+    });
+
     /** Resets the link to n3, and leaves the next attempt in the accept queue of n3. */
     async function queueAtNode(): Promise<void> {
       cluster.network.throttleAccepts('n3', 600_000);
