@@ -2,6 +2,7 @@
 
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
+import type { VoterSets } from '../../protocol/schema/failure-tolerance.js';
 import { allGroupNames } from '../../protocol/schema/routing.js';
 import { FILE_CLIENT_PREFIX } from '../../protocol/schema/services/files.js';
 import { ownValue } from '../../protocol/util/records.js';
@@ -58,6 +59,8 @@ export interface MembershipHandlers extends LinkFailureHandlers {
   onClockJump(): void;
   onOutputQueued(connection: Connection): void;
   wasRemoved(id: string): boolean;
+  /** Returns the current and outgoing voters of each Raft group of which this node has a replica. */
+  listVoterSets(): VoterSets;
 }
 
 export class Membership {
@@ -105,6 +108,7 @@ export class Membership {
       },
       idleTimeoutOf: (peer) => this.gossip.idleTimeoutOf(peer),
       findRefusal: (peer) => this.paths.findRefusal(peer),
+      explainTimeout: (peer) => this.paths.explainTimeout(peer),
       onAddressChanged: () => handlers.onAddressChanged(),
       onLinkFailureChanged: () => handlers.onLinkFailureChanged(),
       onUnreachable: (peer, failure) => handlers.onUnreachable(peer, failure),
@@ -126,6 +130,7 @@ export class Membership {
       // Members of all releases reserve connections for this client ID.
       createHello: (peer) => ({ ...this.#createHello(peer), role: 'client', id: FILE_CLIENT_PREFIX + self, to: '' }),
       idleTimeoutOf: peerHandlers.idleTimeoutOf,
+      listVoterSets: () => handlers.listVoterSets(),
       reportStall: (peer) => this.gossip.reportStalledPath(peer),
     });
     this.#faultInjector?.update(this.peers.ids());

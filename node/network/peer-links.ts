@@ -54,6 +54,8 @@ export interface PeerLinkHandlers extends LinkFailureHandlers {
   idleTimeoutOf(peer: string): number;
   /** Returns why this node wants no link to `peer` for now, or null. */
   findRefusal(peer: string): ConcordError | null;
+  /** Returns why a handshake with `peer` times out, or null if that is unknown. */
+  explainTimeout(peer: string): ConcordError | null;
   onAddressChanged(): void;
   onLinkUp(peer: string): void;
   onLinkDown(peer: string, reason: CloseReason): void;
@@ -468,10 +470,11 @@ export class PeerLinks {
 
   #onDialFailed(peer: PeerLink, address: string, { failureCause }: Connection, { error, message }: CloseReason): void {
     if (this.#isStopped || peer.connection !== null || this.#peers.get(peer.id) !== peer) return;
-    const cause = failureCause ?? (error === null ? 'network' : classifyRejection(error));
+    const stall = failureCause === 'timeout' ? this.#handlers.explainTimeout(peer.id) : null;
+    const cause = stall !== null ? 'mtu' : (failureCause ?? (error === null ? 'network' : classifyRejection(error)));
     // Record only failures at the most likely address. Otherwise the reported cause would change with every attempt.
     if (address === peer.addresses.all[0])
-      this.#failures.record(peer.id, { cause, address, message: error?.message ?? message });
+      this.#failures.record(peer.id, { cause, address, message: (stall ?? error)?.message ?? message });
     if (VACATED_CAUSES.has(cause)) peer.addresses.dropDirect(address);
     const actualId = error?.code === 'WRONG_NODE' ? error.details['id'] : undefined;
     if (typeof actualId !== 'string') return;

@@ -6,7 +6,7 @@
 import { ConcordError } from '../../protocol/errors.js';
 import type { Env } from '../../protocol/platform/env.js';
 import { CallbackTimer, TimerHeap } from '../../protocol/platform/timer-heap.js';
-import { majorityOf } from '../../protocol/schema/primitives/replication.js';
+import { countSpareVoters, type VoterSets } from '../../protocol/schema/failure-tolerance.js';
 import { getOrInsert } from '../../protocol/util/maps.js';
 import type { MessageOf } from '../../protocol/wire/messages.js';
 import type { PeerLinks } from './peer-links.js';
@@ -25,6 +25,7 @@ export interface PeerPathHost {
   /** Returns the hello with which this node connects to a member as a client. */
   createHello(peer: string): MessageOf<'hello'>;
   idleTimeoutOf(peer: string): number;
+  listVoterSets(): VoterSets;
   /** Makes the other members test their paths to `peer`, which may only have carried nothing large yet. */
   reportStall(peer: string): void;
 }
@@ -35,6 +36,8 @@ interface PeerPath {
   nextTestAt_ms: number;
   /** True if the last test has stalled. */
   hasStalled: boolean;
+  /** True if the last test with a clear result has broken the link. */
+  hasBrokenLink: boolean;
   isBroken: boolean;
   /** False for a test that a peer's report has caused. Otherwise the members would prompt each other forever. */
   shouldReport: boolean;
@@ -69,6 +72,7 @@ export class PeerPathMonitor {
       timer: new CallbackTimer(() => this.#startTest(peer)),
       nextTestAt_ms: Number.NEGATIVE_INFINITY,
       hasStalled: false,
+      hasBrokenLink: false,
       isBroken: false,
       shouldReport: false,
     }));
@@ -79,6 +83,15 @@ export class PeerPathMonitor {
   /** Returns why this node refuses a link to the member, or null. A link that a majority needs is better than none. */
   findRefusal(peer: string): ConcordError | null {
     if (this.#pathByPeer.get(peer)?.isBroken !== true || !this.#hasMajorityWithout(peer)) return null;
+    return this.#createStallError(peer);
+  }
+
+  /** Returns why a handshake with the member times out, or null if no test suggests a reason. */
+  explainTimeout(peer: string): ConcordError | null {
+    return this.#pathByPeer.get(peer)?.hasBrokenLink ? this.#createStallError(peer) : null;
+  }
+
+  #createStallError(peer: string): ConcordError {
     const message = `small packets pass between ${this.#host.peers.self} and ${peer}, but large ones are lost`;
     return new ConcordError('UNREACHABLE', message, { details: { cause: 'mtu' } });
   }
@@ -103,10 +116,13 @@ export class PeerPathMonitor {
     for (const { test } of this.#pathByPeer.values()) test?.stop();
   }
 
+  /** A Raft group on a few of the members can need a link that the majority of all members does not. */
   #hasMajorityWithout(peer: string): boolean {
     const { peers } = this.#host;
-    const others = peers.connected().filter((id) => id !== peer && this.#pathByPeer.get(id)?.isBroken !== true);
-    return 1 + others.length >= majorityOf(1 + peers.ids().length);
+    const isUsable = (id: string) =>
+      id === peers.self || (id !== peer && peers.isUp(id) && this.#pathByPeer.get(id)?.isBroken !== true);
+    const voterSets = this.#host.listVoterSets().filter((ids) => ids.includes(peers.self) && ids.includes(peer));
+    return countSpareVoters([[peers.self, ...peers.ids()], ...voterSets], isUsable) >= 0;
   }
 
   #startTest(peer: string): void {
@@ -134,13 +150,22 @@ export class PeerPathMonitor {
     path.test = undefined;
     if (path.shouldReport && (result === 'stalled' || result === 'broke link')) this.#host.reportStall(peer);
     path.shouldReport = false;
-    if (result === 'broke link' || (result === 'stalled' && path.hasStalled)) path.isBroken = true;
-    else if (result === 'passed' || result === 'unreachable') path.isBroken = false;
+    path.isBroken = isBrokenAfter(path, result);
+    if (result !== 'unclear') path.hasBrokenLink = result === 'broke link';
     path.hasStalled = result === 'stalled';
     const isUnconfirmed = path.hasStalled && !path.isBroken;
     path.nextTestAt_ms = this.#timers.now() + (isUnconfirmed ? 0 : TEST_PAUSE_MS);
-    if (isUnconfirmed || path.isBroken) this.#scheduleTest(peer);
+    if (path.hasStalled || path.hasBrokenLink) this.#scheduleTest(peer);
     const refusal = this.findRefusal(peer);
     if (refusal !== null) this.#host.peers.closeStalledLink(peer, refusal);
   }
+}
+
+/** One test never suffices, because a member that pauses at the wrong moment fails it too. */
+function isBrokenAfter({ isBroken, hasStalled, hasBrokenLink }: PeerPath, result: PeerPathResult): boolean {
+  if (result === 'stalled') return isBroken || hasStalled;
+  // If handshakes stall for their size, the link cannot return anyway, and so needs no refusal.
+  if (result === 'broke link') return hasBrokenLink;
+  // A stalled handshake upholds only a verdict that began with one. Otherwise the member may merely be busy now.
+  return result === 'unclear' && isBroken && hasBrokenLink;
 }

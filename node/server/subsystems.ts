@@ -558,6 +558,8 @@ export class Subsystems {
         this.wake();
       },
       wasRemoved: (id) => groups.clusterMap.member(id)?.state === 'removed',
+      listVoterSets: () =>
+        [...groups.replicas()].flatMap(({ raft }) => [raft.configuration.voters, raft.configuration.outgoing]),
     });
   }
 

@@ -47,6 +47,7 @@ import { LEADER_ELECTION_MUTATIONS } from './definitions/leader-elections.js';
 import { LOCK_LIFETIME_MUTATIONS } from './definitions/lock-lifetimes.js';
 import { LOCK_MUTATIONS } from './definitions/locks.js';
 import { OVERLOAD_MUTATIONS } from './definitions/overload.js';
+import { PEER_PATH_MUTATIONS } from './definitions/peer-paths.js';
 import { BULLMQ_MUTATIONS } from './definitions/queues/bullmq.js';
 import { CHUNKED_TRANSFER_MUTATIONS } from './definitions/queues/chunked-transfers.js';
 import { FLOW_MUTATIONS } from './definitions/queues/flows.js';
@@ -101,6 +102,7 @@ export const MUTATIONS: readonly Mutation[] = [
   ...CACHE_HOME_MUTATIONS,
   ...AVOIDED_MEMBER_MUTATIONS,
   ...DIALLING_MUTATIONS,
+  ...PEER_PATH_MUTATIONS,
   ...CACHE_LOOKUP_MUTATIONS,
   ...CACHE_SHARED_ENTRY_MUTATIONS,
   ...JOB_QUEUE_MUTATIONS,

@@ -10,6 +10,9 @@ import { leaderOf, makeLeader, startCluster } from '../scenario-helpers.js';
 const REACTION_MS = 20_000;
 const SLOW_CALL_MS = 200;
 const KEYS = 11;
+/** Longer than a path test waits for its handshake. */
+const SLOW_ACCEPT_MS = 4000;
+const LARGE_PING_ID = 2 ** 31;
 
 interface Fault {
   readonly node: string;
@@ -125,6 +128,59 @@ describe('a cluster in which large packets vanish', () => {
     await cluster.until(() => connectedPeersOf('n2').join() === 'n1', REACTION_MS);
   });
 
+  it('serves small calls with the node if a shard needs it, although a majority of the members does not', async () => {
+    await start({ nodeIds: ['n1', 'n2', 'n3', 'n4', 'n5'] });
+    const [survivor = '', victim = ''] = cluster.groupMembers('s0').filter((id) => id !== 'n1');
+    cluster.kill(victim);
+    limitPackets({ node: 'n1' }, cluster.ids);
+    cluster.network.reset('n1', survivor);
+    await cluster.advance(REACTION_MS);
+    expect(refusedLinks(cluster.ids.filter((id) => id !== victim))).not.to.deep.equal([]);
+    expect(connectedPeersOf('n1')).to.include(survivor);
+    await cluster.result(client.queue('small').enqueue('job'));
+  });
+
+  it('accepts the link again after the repair, although the node accepts connections slowly', async () => {
+    await start();
+    limitPackets({ node: 'n1' });
+    await offer(REACTION_MS);
+    expect(connectedPeersOf('n1')).to.deep.equal([]);
+    cluster.heal();
+    cluster.network.throttleAccepts('n1', SLOW_ACCEPT_MS);
+    await cluster.until(() => connectedPeersOf('n1').join() === 'n2,n3', REACTION_MS);
+  });
+
+  it('keeps the link of a node that accepts connections slowly, and pauses during a test of that link', async () => {
+    await start();
+    cluster.network.throttleAccepts('n1', SLOW_ACCEPT_MS);
+    let isTested = false;
+    cluster.network.onFrameInFlight = (from, _to, body) => {
+      const message = decodeMessage(body);
+      isTested ||= from === 'n2' && message.kind === 'ping' && message.correlation === LARGE_PING_ID;
+    };
+    cluster.network.reset('n1', 'n2');
+    await cluster.until(() => isTested, REACTION_MS);
+    cluster.pause('n1');
+    await cluster.until(() => !connectedPeersOf('n2').includes('n1'), REACTION_MS);
+    cluster.resume('n1');
+    for (let i = 0; i < 20; i++) {
+      await cluster.advance(1000);
+      expect(connectedPeersOf('n2')).to.include('n1');
+    }
+  });
+
+  it('refuses a link that returns after each test has broken it', async () => {
+    await start();
+    cluster.network.throttleAccepts('n1', SLOW_ACCEPT_MS);
+    limitPackets({ node: 'n1' }, ['n2']);
+    cluster.network.reset('n1', 'n2');
+    await cluster.advance(REACTION_MS);
+    for (let i = 0; i < 20; i++) {
+      await cluster.advance(1000);
+      expect(refusedLinks(['n2'])).to.deep.equal(['n2-n1']);
+    }
+  });
+
   it('refuses only that link if they vanish between two nodes', async () => {
     await start();
     limitPackets({ node: 'n1' }, ['n2']);
@@ -166,7 +222,7 @@ describe('a cluster in which large packets vanish', () => {
 
   const HARMLESS: Readonly<Record<string, () => void>> = {
     'only the path of the client drops them': () => {},
-    'the node accepts connections slowly': () => cluster.network.throttleAccepts('n1', 4000),
+    'the node accepts connections slowly': () => cluster.network.throttleAccepts('n1', SLOW_ACCEPT_MS),
     'the links of the node are narrow': () => {
       for (const id of ['n2', 'n3']) {
         cluster.network.throttle(id, 'n1', 8);
