@@ -109,12 +109,12 @@ export class SimulatedNetwork {
     for (const connection of this.#connections) connection.deliverPending();
   }
 
-  /** True if no link is blocked, throttled or delayed. */
+  /** True if no link is blocked, throttled, delayed or limited in its packet size. */
   get isUnimpaired(): boolean {
     return (
       this.#blockedDirections.size === 0 &&
       this.#extraDelays.size === 0 &&
-      [...this.#bandwidthLimits.values()].every((rate) => rate === Number.POSITIVE_INFINITY)
+      [...this.#bandwidthLimits.values(), ...this.#packetSizeLimits.values()].every((max) => !Number.isFinite(max))
     );
   }
 

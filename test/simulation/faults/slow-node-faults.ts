@@ -39,6 +39,22 @@ export const SLOW_MINORITY_FAULTS = {
       alternate(context, () => slowDown(id), dice.between(2000, 20_000), dice.between(1000, 15_000)),
     );
   },
+
+  'minority with a wrong MTU': (context) => {
+    const { cluster, dice } = context;
+    const mtu = dice.pick([576, 1400, 8950]);
+    const limitPackets = (id: string, bytes: number) => {
+      for (const other of [...cluster.ids, ...context.clients()].filter((name) => name !== id)) {
+        cluster.network.limitPacketSize(id, other, bytes);
+        cluster.network.limitPacketSize(other, id, bytes);
+      }
+    };
+    return impairMinority(context, (id) => {
+      cluster.note(`the links of ${id} lose packets above ${mtu} bytes`);
+      limitPackets(id, mtu);
+      return () => limitPackets(id, Number.POSITIVE_INFINITY);
+    });
+  },
 } satisfies Record<string, FaultInjector>;
 
 export const SLOW_NODE_FAULTS = {
