@@ -63,6 +63,27 @@ describe('a secured cluster whose members change', () => {
     }
   });
 
+  it('names the addresses that do not respond, and logs each change of readiness once', async () => {
+    await using secured = await CertifiedCluster.make({ nodes: 1 });
+    const { cluster } = secured;
+    const [configured = ''] = cluster.addresses;
+    const gateway = await new GatewayProcess([configured]).ready();
+    try {
+      // To a gateway without clients, a stopped node looks like a replaced one.
+      await cluster.stop('n1');
+      const { hint } = await gateway.json('GET /health/ready');
+      expect(hint)
+        .to.include(configured)
+        .and.to.match(/restart the gateway.*--connect/);
+      await cluster.start('n1');
+      await until('the gateway is ready', async () => (await gateway.call('GET /health/ready')).status === 200);
+      await until('the gateway logs its readiness', () => gateway.stderr.includes('is ready again'));
+      expect(gateway.stderr.match(/is (not )?ready/g)).to.deep.equal(['is not ready', 'is ready']);
+    } finally {
+      await gateway.stop();
+    }
+  });
+
   it('accepts an invitation while the first member that it names is down', async () => {
     await using secured = await CertifiedCluster.make();
     const { cluster, operator } = secured;

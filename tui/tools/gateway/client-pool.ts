@@ -1,7 +1,7 @@
 /** Keeps one client per secret, so that the nodes check each request against the permissions of its own user. */
 import type { Client } from '../../../protocol/client/cluster.js';
 import { type ConnectOptions, connect } from '../../../protocol/client/index.js';
-import { ConcordError } from '../../../protocol/errors.js';
+import { ConcordError, type ErrorCode } from '../../../protocol/errors.js';
 import { realEnv } from '../../../protocol/platform/real-env.js';
 import { hashSecret, parseSecretList } from '../../../protocol/secrets/secret.js';
 import { SecretNetwork } from '../../../protocol/tls/secret-network.js';
@@ -9,7 +9,7 @@ import { isForeignSecret } from '../../../protocol/wire/failure-cause.js';
 import { JobWaits } from './job-waits.js';
 import { Leases } from './leases.js';
 import { GATEWAY_LIMITS } from './limits.js';
-import { isRefusal, overloaded, unauthorized } from './problems.js';
+import { HttpError, isRefusal, overloaded, unauthorized } from './problems.js';
 import { WriteRounds } from './write-rounds.js';
 
 const { clients_max, logins_max } = GATEWAY_LIMITS;
@@ -40,6 +40,7 @@ export class ClientPool {
   /** The members that the client last removed from the pool knew. They outlast the last user's revocation. */
   #lastMembers: readonly string[] = [];
   #probe: Promise<unknown> | undefined;
+  #isReady = true;
 
   constructor(options: PoolOptions, hasUsers: boolean, log: (message: string) => void) {
     this.#options = options;
@@ -64,12 +65,35 @@ export class ClientPool {
     const forget = () => {
       this.#probe = undefined;
     };
-    this.#probe ??= this.#checkCluster().finally(() => setTimeout(forget, PROBE_CACHE_MS).unref());
+    this.#probe ??= this.#checkReadiness().finally(() => setTimeout(forget, PROBE_CACHE_MS).unref());
     return this.#probe;
   }
 
   async shutDown(): Promise<void> {
     await Promise.allSettled([...this.#clientByHash.values()].map(({ cluster }) => cluster.close()));
+  }
+
+  async #checkReadiness(): Promise<void> {
+    try {
+      await this.#checkCluster();
+    } catch (error) {
+      const { code, message } = error as ConcordError;
+      const hint = this.#adviseOnOutage(code);
+      if (this.#isReady) this.#log(`the gateway is not ready: ${message}. ${hint}`);
+      this.#isReady = false;
+      // The original message describes the nodes, and the caller is not authenticated.
+      throw new HttpError(503, code, 'the cluster is not available to this gateway', hint);
+    }
+    if (!this.#isReady) this.#log('the gateway is ready again');
+    this.#isReady = true;
+  }
+
+  /** `concord doctor` finds nothing if the cluster is healthy at addresses that the gateway does not know. */
+  #adviseOnOutage(code: ErrorCode): string {
+    const isConnected = [...this.#clientByHash.values()].some(({ cluster }) => cluster.connectedAddresses.length > 0);
+    if (isConnected || code !== 'UNREACHABLE') return 'Run `concord doctor`.';
+    const addresses = this.#currentOptions().nodes.join(', ');
+    return `No node responds at ${addresses}. If the nodes were replaced, restart the gateway with their current addresses in --connect. Otherwise, run \`concord doctor\`.`;
   }
 
   async #checkCluster(): Promise<unknown> {
@@ -90,7 +114,7 @@ export class ClientPool {
    * The cluster can have left the configured addresses, and only a client that has logged in learns of new members.
    * Addresses that work are used alone, because a dead one delays the refusal of a wrong secret until the timeout.
    */
-  #currentOptions(): ConnectOptions {
+  #currentOptions(): PoolOptions {
     const clients = [...this.#clientByHash.values()].map(({ cluster }) => cluster);
     const working = clients.flatMap((cluster) => cluster.connectedAddresses);
     const known = () => [...this.#options.nodes, ...this.#lastMembers, ...clients.flatMap(listMemberAddresses)];

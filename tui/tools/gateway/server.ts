@@ -163,12 +163,7 @@ function addRoutes(app: FastifyInstance, dispatcher: Dispatcher, { pool }: Gatew
       },
     );
   addProbe('/v1/health/live', 'checkLiveness', 'Check that the gateway responds', () => {});
-  addProbe('/v1/health/ready', 'checkReadiness', 'Check that the cluster is available', () =>
-    // The original message names nodes, and the caller is not authenticated.
-    pool.probe().catch(({ code }: ConcordError) => {
-      throw new HttpError(503, code, 'the cluster is not available to this gateway', 'Run `concord doctor`.');
-    }),
-  );
+  addProbe('/v1/health/ready', 'checkReadiness', 'Check that the cluster is available', () => pool.probe());
 }
 
 function refuseMalformedRequest({ code, message }: NodeJS.ErrnoException, socket: Socket): void {
