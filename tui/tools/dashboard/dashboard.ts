@@ -3,6 +3,7 @@
 import { once } from 'node:events';
 import { join } from 'node:path';
 import type { Cluster } from '../../../protocol/client/types.js';
+import { ConcordError } from '../../../protocol/errors.js';
 import type { MetricRow } from '../../../protocol/schema/metrics.js';
 import type { LineState } from '../../../protocol/schema/services/cache.js';
 import { formatCountOrDash, formatSize } from '../../format/format.js';
@@ -37,7 +38,10 @@ const METRICS_TIMEOUT_MS = 900;
 const DRAW_INTERVAL_MS = 500;
 const SAMPLE_INTERVAL_MS = 1000;
 
-/** Shows the dashboard until `q`, Ctrl-C, Ctrl-D or a signal, and then restores the terminal. */
+/**
+ * Shows the dashboard until `q`, Ctrl-C, Ctrl-D or a signal, and then restores the terminal.
+ * @throws ConcordError FORBIDDEN if the user lacks or loses `read all`, which every figure needs
+ */
 export async function runDashboard(options: DashboardOptions): Promise<void> {
   const { clock, cluster, theme } = options;
   const store = new ReducerStore(initialScreenState(options.title, true, clock.now()), reduceScreen, clock);
@@ -88,7 +92,11 @@ export async function runDashboard(options: DashboardOptions): Promise<void> {
   };
   onProcesses(options.supervisor?.nodes ?? []);
   const unsubscribers = [
-    cluster.observe((news) => store.dispatch({ kind: 'observation', news }, 'soon')),
+    cluster.observe((news) => {
+      if (news.kind === 'down' && news.forbidden)
+        exit.abort(new ConcordError('FORBIDDEN', 'the dashboard needs the permission `read all`'));
+      else store.dispatch({ kind: 'observation', news }, 'soon');
+    }),
     options.supervisor?.watch(onProcesses),
   ];
   const sample = async () => {
@@ -106,6 +114,7 @@ export async function runDashboard(options: DashboardOptions): Promise<void> {
   draw();
   try {
     await once(exit.signal, 'abort');
+    if (exit.signal.reason instanceof ConcordError) throw exit.signal.reason;
   } finally {
     for (const timer of timers) clearInterval(timer);
     for (const unsubscribe of unsubscribers) unsubscribe?.();
@@ -132,6 +141,7 @@ async function fetchMetrics(cluster: Cluster, state: ScreenState): Promise<Map<s
 
 function countCacheLinesByState(state: ScreenState): ChartBar<LineState>[] {
   const caches = sortedNodes(state).flatMap((node) => (isLive(state, node) ? (node.told.cache ?? []) : []));
+  if (caches.length === 0) return [];
   const sumOf = (name: 'modified' | 'exclusive' | 'shared' | 'invalid') =>
     caches.reduce((sum, cache) => sum + (cache.has_lease === false ? 0 : cache[name]), 0);
   return [
@@ -140,6 +150,12 @@ function countCacheLinesByState(state: ScreenState): ChartBar<LineState>[] {
     ['S', sumOf('shared')],
     ['I', sumOf('invalid')],
   ];
+}
+
+function describeNoMessages(state: ScreenState): string {
+  const groups = selectGroups(state);
+  if (groups.length === 0) return 'no status yet';
+  return groups.every(({ id }) => isGroupAvailable(state, id)) ? 'all queues are empty' : 'empty (last known)';
 }
 
 const NODE_COLUMNS = [
@@ -180,9 +196,7 @@ export function buildFrame(
     latencies: data.latencies,
     nodes: table,
     messagesByShard: data.messagesByShard,
-    noMessagesText: selectGroups(state).every(({ id }) => isGroupAvailable(state, id))
-      ? 'all queues are empty'
-      : 'empty (last known)',
+    noMessagesText: describeNoMessages(state),
     cacheLinesByState: countCacheLinesByState(state),
     logs: { label: `${data.logs.label}   l level  n node  q quit`, lines: data.logs.lines() },
   };
