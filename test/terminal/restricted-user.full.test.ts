@@ -32,6 +32,7 @@ describe('the TUI on a secured cluster', function () {
       await terminal.until('the queue', (screen) => /team:mail +1 /.test(screen.text()));
       await terminal.until('three nodes', (screen) => screen.text().match(/n\d . connected/g)?.length === 3);
       expect(terminal.text()).to.match(/CONNECTED: health needs (the permission )?`read all`/);
+      expect(terminal.text()).to.include('After a grant, restart the TUI');
       expect(terminal.rawOutput)
         .not.to.match(OUTAGE_WORDS)
         .and.not.to.match(/payroll|IN\/S|enqueue/);
@@ -76,4 +77,43 @@ describe('the TUI on a secured cluster', function () {
     await secured.cluster.start('n2');
     await terminal.waitForText('any one node can fail');
   });
+
+  it('ends the dashboard with the missing permission, and shows no figure', async () => {
+    const env = { CONCORD_SECRET: await secured.createUser('viewer', 'write queue=team:*') };
+    terminal = new PseudoTerminal(CLI_PROGRAM, ['dashboard', '--connect', secured.cluster.addresses.join()], { env });
+    await terminal.waitForText('FORBIDDEN');
+    expect(await terminal.exited).not.to.equal(0);
+    expect(terminal.text()).to.include('`read all`');
+    expect(terminal.rawOutput).not.to.match(/empty|│M /);
+  });
+
+  for (const [name, keys, title] of [
+    ['raft', 'panel raft\r', '─ Raft '],
+    ['slowest', 'panel slowest\r', 'slowest commands'],
+    ['tail', 'tail\r', 'tail --all'],
+  ] as const)
+    it(`names the missing permission in the view ${name}`, async () => {
+      await open(name, 'write lock=team:*');
+      await terminal.waitForText('CONNECTED: health');
+      terminal.sendKeys(keys);
+      await terminal.waitForText(title);
+      expect(terminal.text())
+        .to.include('This panel needs')
+        .and.not.to.match(/no node has|nothing yet|: group /);
+    });
+
+  for (const [user, permissions, text] of [
+    ['app', 'write lock=team:*', 'CONNECTED: health'],
+    ['monitor', 'read all', 'any one node can fail'],
+  ] as const)
+    it(`reports a refused login instead of an outage if a user with \`${permissions}\` is removed`, async () => {
+      await open(user, permissions);
+      await terminal.waitForText(text);
+      await secured.operator.command('user.remove', [user]);
+      await terminal.until('three refusals', (screen) => screen.text().match(/n\d . REFUSED/g)?.length === 3);
+      expect(terminal.rows()[0]).to.include(`LOGIN REFUSED: user ${user} was removed`);
+      expect(terminal.text())
+        .not.to.match(OUTAGE_WORDS)
+        .and.not.to.match(/unreachable|grant/);
+    });
 });

@@ -18,21 +18,31 @@ export function pollQueues(getCluster: () => Promise<Cluster>, store: ScreenStor
   const options = { signal: controller.signal, timeout_ms: POLL_INTERVAL_MS };
   let timer: Timer | undefined;
   let isActive = false;
+  const lastPageByShard = new Map<string, QueueState[]>();
   const poll = async () => {
     isActive = isStatusForbidden(store.get());
-    if (!isActive) return;
+    if (!isActive) return lastPageByShard.clear();
     const cluster = await getCluster().catch(() => undefined);
     if (cluster === undefined) return;
+    const shards = cluster.groups.filter((group) => group !== COORDINATION_GROUP);
     const pages = await Promise.allSettled(
-      cluster.groups
-        .filter((group) => group !== COORDINATION_GROUP)
-        .map((group) =>
-          readQueuePage(cluster, { group, glob: '', after: '', n: POLLED_QUEUES_PER_SHARD_MAX }, options),
-        ),
+      shards.map(async (group) => {
+        const page = await readQueuePage(
+          cluster,
+          { group, glob: '', after: '', n: POLLED_QUEUES_PER_SHARD_MAX },
+          options,
+        );
+        lastPageByShard.set(group, page.map(toQueueState));
+      }),
     );
     if (controller.signal.aborted) return;
-    const queues = pages.flatMap((page) => (page.status === 'fulfilled' ? page.value.map(toQueueState) : []));
-    store.dispatch({ kind: 'queues', queues }, 'soon');
+    if (pages.some(isForbidden)) for (const shard of shards) lastPageByShard.set(shard, []);
+    const lastPages = shards.map((shard) => lastPageByShard.get(shard));
+    const queues = lastPages.flatMap((page = [], index) =>
+      page.map((queue) => ({ queue, isLastKnown: pages[index]?.status === 'rejected' })),
+    );
+    const isPartial = lastPages.some((page) => page === undefined || page.length === POLLED_QUEUES_PER_SHARD_MAX);
+    store.dispatch({ kind: 'queues', listing: { queues, isPartial } }, 'soon');
     // A user without any permission on queues would otherwise cause a stream of rejected requests.
     if (!pages.some(isForbidden)) timer = clock.after(POLL_INTERVAL_MS, () => void poll());
   };

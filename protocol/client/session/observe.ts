@@ -65,12 +65,17 @@ export class NodeObservers implements ClientService {
     this.#emit({ kind: 'up', node: link.node, address: link.address });
   }
 
-  /** Emits one `down` event per outage of a node, however many connection attempts fail. */
+  /** Emits one `down` event per outage of a node, however many connection attempts fail, and one if `refused` changes. */
   onLinkDown(link: Link, wasUp: boolean, reason: CloseReason): void {
     if (link.node === '' || !(wasUp || link.lastFailure !== undefined)) return;
     const observed = this.#getOrAddNode(link);
-    if (observed.down !== undefined && !observed.down.forbidden) return;
-    observed.down = { kind: 'down', node: link.node, address: link.address, reason: reason.message || 'closed' };
+    const refusal = reason.by === 'them' && reason.error?.code === 'LOGIN_FAILED' ? reason.error : undefined;
+    const { down } = observed;
+    if (down !== undefined && !down.forbidden && !down.refused === !refusal) return;
+    const cause = refusal
+      ? { reason: refusal.message, refused: true as const }
+      : { reason: reason.message || 'closed' };
+    observed.down = { kind: 'down', node: link.node, address: link.address, ...cause };
     this.#emit(observed.down);
   }
 

@@ -179,6 +179,8 @@ export type NodeEvent =
       readonly reason: string;
       /** True if the node is connected and serves requests, but this user lacks the permission `read all`. */
       readonly forbidden?: true;
+      /** True if the node responds but refuses the login, for example because the user was removed. */
+      readonly refused?: true;
     }
   | {
       /** The node is no longer a cluster member. */

@@ -22,7 +22,7 @@ import {
 } from './cluster-safety.js';
 import { isNodePresent, isTransferringLeader, selectGroups, selectModel, unwritableNodes } from './group-summaries.js';
 import type { NodeView, ScreenState } from './screen-state.js';
-import { activeFaults, isLive, isStatusForbidden, selectAvoidances, sortedNodes } from './selectors.js';
+import { activeFaults, isLive, isLoginRefused, isStatusForbidden, selectAvoidances, sortedNodes } from './selectors.js';
 
 export interface HealthSummary {
   readonly level: 'unknown' | 'good' | 'warn' | 'bad';
@@ -37,6 +37,7 @@ export function summarizeHealth(state: ScreenState): HealthSummary {
   const nodes = sortedNodes(state);
   const safety = selectSafety(state);
   const missing = nodes.filter((node) => !isNodePresent(state, node));
+  if (isLoginRefused(state)) return refusedSummary(nodes);
   if (nodes.length > 0 && nodes.every(({ link }) => link === 'down')) return noResponseSummary(state, nodes);
   if (isStatusForbidden(state)) return forbiddenSummary(nodes);
   if (safety.level === 'unknown')
@@ -83,11 +84,17 @@ function noResponseSummary(state: ScreenState, nodes: readonly NodeView[]): Heal
   return { level: 'bad', label: 'NO RESPONSE', texts, remedyCommand: firstRemedy(state, nodes) };
 }
 
+function refusedSummary(nodes: readonly NodeView[]): HealthSummary {
+  const texts = [`: ${nodes.find(({ isRefused }) => isRefused)?.reason}`, ''] as const;
+  return { level: 'bad', label: 'LOGIN REFUSED', texts, remedyCommand: '' };
+}
+
 function forbiddenSummary(nodes: readonly NodeView[]): HealthSummary {
   const down = nodes.filter(({ link }) => link === 'down');
   const except = down.length === 0 ? '' : `, but not to ${formatNodeIds(down)}`;
   const texts = [
-    `${except}: health needs the permission \`read all\``,
+    `${except}: health needs the permission \`read all\` and a restart of the TUI`,
+    `${except}: health needs \`read all\` and a restart of the TUI`,
     `${except}: health needs \`read all\``,
     except,
   ] as const;
@@ -186,6 +193,12 @@ function availableSummary(
       avoidance.drained === isDrained ? [`${id} is ${summarizeAvoidance(avoidance)}`] : [],
     );
   const slowWarnings = describeAvoided(false);
+  const expiry = describeCertificateExpiry(nodes.filter((node) => isLive(state, node)));
+  const shortestTexts = [
+    ...(low.length > 0 ? [', but a disk is nearly full'] : []),
+    ...(expiry.length > 0 ? [', but a certificate expires'] : []),
+    '',
+  ];
   const warnings = [
     ...(missing.length > 0 ? [`${formatNodeIds(missing)} ${missing.length === 1 ? 'is' : 'are'} missing`] : []),
     ...(disks === '' ? [] : [disks]),
@@ -193,20 +206,25 @@ function availableSummary(
     ...fileWarnings.slice(0, 1),
     ...slowWarnings,
     ...(faulty.length > 0 ? [`faults are injected on ${formatNodeIds(faulty)}`] : []),
-    ...describeCertificateExpiry(nodes.filter((node) => isLive(state, node))),
+    ...expiry,
   ].join(', ');
   if (limit !== undefined) {
     const text = `, but ${warnings && `${warnings}, `}${summarizeLimit(limit)}`;
     const brief = warnings === '' ? ', near a limit' : `, but ${warnings}`;
     return {
       ...base,
-      texts: [`${text} of ${limit.subject}`, text, brief, ''],
+      texts: [`${text} of ${limit.subject}`, text, brief, ...shortestTexts],
       remedyCommand: remedyCommand || 'health',
     };
   }
   if (warnings !== '') {
     const brief = faulty.length > 0 ? [', with faults'] : fileWarnings.map((warning) => `, but ${warning}`);
-    const texts = [`, but ${warnings}`, ...slowWarnings.map((warning) => `, but ${warning}`), ...brief, ''] as const;
+    const texts = [
+      `, but ${warnings}`,
+      ...slowWarnings.map((warning) => `, but ${warning}`),
+      ...brief,
+      ...shortestTexts,
+    ] as const;
     return { ...base, texts, remedyCommand: remedyCommand || (slowWarnings.length > 0 ? 'status' : '') };
   }
   if (spareNodes === 0)

@@ -78,7 +78,10 @@ function updateNode(node: NodeView, observation: Observation, at: number): NodeV
         };
       return node.link !== 'up' && isJustStarted(node, at)
         ? node
-        : withLink(node, observation.address, 'down', observation.reason, at);
+        : {
+            ...withLink(node, observation.address, 'down', observation.reason, at),
+            isRefused: observation.refused === true,
+          };
     case 'status':
       return applyStatus(node, observation.state, observation.whole, at);
     case 'gone':
@@ -92,9 +95,18 @@ function syncPermission(nodes: NodeViews, at: number): NodeViews {
   const isForbidden = connected.some((node) => node.isForbidden);
   if (!isForbidden && connected.every(({ heard }) => heard === null)) return nodes;
   const next = { ...nodes };
-  for (const { id, address, link, linkSince, reason, process, isForbidden: wasForbidden } of Object.values(nodes))
+  for (const {
+    id,
+    address,
+    link,
+    linkSince,
+    reason,
+    process,
+    isRefused = false,
+    isForbidden: wasForbidden,
+  } of Object.values(nodes))
     if (link === 'down' && (wasForbidden ?? false) !== isForbidden)
-      next[id] = { ...emptyNodeView(id, at), address, link, linkSince, reason, process, isForbidden };
+      next[id] = { ...emptyNodeView(id, at), address, link, linkSince, reason, process, isRefused, isForbidden };
   return next;
 }
 
@@ -105,7 +117,7 @@ function isJustStarted({ process }: NodeView, at: number): boolean {
 /** Keeps `linkSince` if the link state is unchanged, so that repeated failed attempts count as one outage. */
 function withLink(node: NodeView, address: string, link: 'up' | 'down', reason: string, at: number): NodeView {
   const linkSince = node.link === link ? node.linkSince : at;
-  return { ...node, address: address || node.address, link, linkSince, reason };
+  return { ...node, address: address || node.address, link, linkSince, reason, isRefused: false };
 }
 
 function applyStatus(node: NodeView, state: NodeStateDelta, isFullState: boolean, at: number): NodeView {

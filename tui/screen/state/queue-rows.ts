@@ -5,16 +5,11 @@ import { routeQueue } from '../../../protocol/schema/routing.js';
 import { ownValue } from '../../../protocol/util/records.js';
 import { isCurrentSource, isHandingOver } from './group-summaries.js';
 import { SAMPLE_INTERVAL_MS } from './rate-samples.js';
-import { createEvent, type NewEvent, type QueueSample, type ScreenState } from './screen-state.js';
+import { createEvent, type NewEvent, type QueueSample, type ReportedQueue, type ScreenState } from './screen-state.js';
 import { isLive, isStatusForbidden, shardCount, sortedNodes } from './selectors.js';
 
 /** A queue that no node reports keeps its sample for this long, because its shard's new leader may soon report it. */
 const SAMPLE_RETENTION_MS = 10_000;
-
-interface ReportedQueue {
-  readonly queue: QueueState;
-  readonly isLastKnown: boolean;
-}
 
 export interface QueuePanelRow extends QueueState {
   readonly isLastKnown: boolean;
@@ -53,8 +48,8 @@ export function countQueues(state: ScreenState): number {
 }
 
 /** Returns the queue states that shard leaders last reported. A leaderless shard keeps its last state. */
-function reportedQueues(state: ScreenState): ReportedQueue[] {
-  if (isStatusForbidden(state)) return state.listedQueues.map((queue) => ({ queue, isLastKnown: false }));
+function reportedQueues(state: ScreenState): readonly ReportedQueue[] {
+  if (isStatusForbidden(state)) return state.queueListing.queues;
   const queues = new Map<string, ReportedQueue>();
   const shardOf = (name: string) => routeQueue(name, shardCount(state)).group;
   const live = sortedNodes(state).filter((node) => isLive(state, node));

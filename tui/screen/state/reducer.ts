@@ -24,7 +24,7 @@ import {
   type ScreenState,
   type TailOptions,
 } from './screen-state.js';
-import { isStatusForbidden } from './selectors.js';
+import { isLoginRefused, isStatusForbidden } from './selectors.js';
 import type { ActionTime } from './store.js';
 
 /** An action that is stored in recordings: input from nodes, the supervisor, commands or the clock. */
@@ -38,7 +38,7 @@ export type RecordedAction =
   /** Removes the output, except for queued and running commands. */
   | { readonly kind: 'clear' }
   | { readonly kind: 'log'; readonly rows: ScreenState['log'] }
-  | { readonly kind: 'queues'; readonly queues: ScreenState['listedQueues'] }
+  | { readonly kind: 'queues'; readonly listing: ScreenState['queueListing'] }
   /** A message from one node to another. `ms` is its transit time; null if the message is lost. */
   | {
       readonly kind: 'message';
@@ -95,8 +95,8 @@ export function reduceScreen(state: ScreenState, action: ScreenAction, stamp: Ac
   // A UI action must not create events, so that the recorded actions alone reproduce the state in a replay.
   if (!isRecordedAction(action)) return applyAction(state, action, stamp);
   const applied = { ...applyAction(state, action, stamp), now: stamp.at, wall: stamp.wall };
-  // A withheld status must not look like an outage.
-  if (isStatusForbidden(applied)) return { ...applied, outages: {}, quorumLoss: null };
+  // A withheld status or a refused login must not look like an outage.
+  if (isStatusForbidden(applied) || isLoginRefused(applied)) return { ...applied, outages: {}, quorumLoss: null };
   if (applied.nodes === state.nodes && action.kind !== 'tick') return applied;
   if (action.kind === 'observation' && isRoutineUpdate(state, action.news)) return applied;
   const next = {
@@ -237,7 +237,7 @@ function applyAction(state: ScreenState, action: ScreenAction, stamp: ActionTime
     case 'log':
       return { ...state, log: action.rows };
     case 'queues':
-      return { ...state, listedQueues: action.queues };
+      return { ...state, queueListing: action.listing };
     case 'message': {
       const { from, to, text, ms } = action;
       const message = { from, to, text, sent: stamp.at, due: ms === null ? null : stamp.at + ms };

@@ -49,6 +49,8 @@ export interface NodeView {
   readonly reason: string;
   /** True if the node has refused to report its status to this user. */
   readonly isForbidden?: boolean;
+  /** True if the link is down because the node refuses the user's login. */
+  readonly isRefused?: boolean;
   /** When the node last reported its status; null if it never has. */
   readonly heard: number | null;
   /** When a leader's report proved that the node has changed since `heard`; otherwise null or absent. */
@@ -233,6 +235,11 @@ export interface PeerMessageView {
 
 export type PanelName = 'raft' | 'queues' | 'locks' | 'cache' | 'files' | 'events' | 'slowest' | 'messages' | 'logs';
 
+export interface ReportedQueue {
+  readonly queue: QueueState;
+  readonly isLastKnown: boolean;
+}
+
 export interface ScreenState {
   readonly title: string;
   readonly outputTitle: string;
@@ -265,7 +272,11 @@ export interface ScreenState {
   readonly followed: CommandGroup | null;
   readonly queues: Readonly<Record<string, QueueSample>>;
   /** The queues that the user may read, if the nodes withhold their status. */
-  readonly listedQueues: readonly QueueState[];
+  readonly queueListing: {
+    readonly queues: readonly ReportedQueue[];
+    /** True if further queues can exist, because a shard's page is full or a shard has never responded. */
+    readonly isPartial: boolean;
+  };
   readonly feed: readonly LoggedEvent[];
   /** The lines of the node panes, oldest first. */
   readonly nodeLines: readonly NodeLine[];
@@ -340,7 +351,7 @@ export function initialScreenState(title: string, readonly: boolean, now: number
     leaders: {},
     followed: null,
     queues: {},
-    listedQueues: [],
+    queueListing: { queues: [], isPartial: false },
     feed: [],
     nodeLines: [],
     output: [],

@@ -40,6 +40,12 @@ export function isStatusForbidden({ nodes }: ScreenState): boolean {
   return Object.values(nodes).some(({ isForbidden }) => isForbidden);
 }
 
+/** True if no node is connected, and at least one refuses the user's login. */
+export function isLoginRefused({ nodes }: ScreenState): boolean {
+  const all = Object.values(nodes);
+  return all.some(({ isRefused }) => isRefused) && all.every(({ link }) => link === 'down');
+}
+
 /** True only for a local cluster, because any other can hold production data. */
 export function canSuggestWrites({ nodes, readonly }: ScreenState): boolean {
   return !readonly && Object.values(nodes).some(({ process }) => process !== null);

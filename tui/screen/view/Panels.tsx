@@ -1,5 +1,6 @@
 /** Renders the live panels, side by side where they fit. */
 import { Box } from 'ink';
+import { wrapText } from '../../terminal/cells.js';
 import { BROWSER_KEY } from '../state/browser-keys.js';
 import { formatKey, PANEL_COLLECTIONS, PANEL_KEYS } from '../state/key-bindings.js';
 import type { PanelName, ScreenState } from '../state/screen-state.js';
@@ -7,7 +8,7 @@ import { canSuggestWrites, isStatusForbidden, scrolledState } from '../state/sel
 import { BOX_FRAME_WIDTH, drawBox } from './box.js';
 import { Lines } from './Lines.js';
 import { type PanelBand, type ScreenLayout, widthAt } from './layout.js';
-import { type LivePanel, moreText, REPORTED_ENTRIES_MAX } from './live-panel.js';
+import { FORBIDDEN_PANEL_TEXT, type LivePanel, moreText, REPORTED_ENTRIES_MAX } from './live-panel.js';
 import { hasWrappedEntries, PANELS } from './panel-registry.js';
 import { dim, rowWidth, type ScreenRow, span } from './row.js';
 import type { Theme } from './theme.js';
@@ -60,8 +61,10 @@ function panelRows(
   }
   const offset = isOpen ? state.scroll : 0;
   const rows = panel.renderTable(state, { width: width - BOX_FRAME_WIDTH, offset, rows: height - 2 }, theme);
-  if (panel.example !== undefined && panel.count(state) === 0 && rows.length < height - 2)
-    rows.push(emptyPanelRow(state, panel.name, panel.example));
+  if (isStatusForbidden(state) && panel.name !== 'queues' && panel.name !== 'events' && panel.count(state) === 0)
+    rows.splice(0, rows.length, ...forbiddenRows(panel.name, width - BOX_FRAME_WIDTH, height - 2));
+  else if (panel.example !== undefined && panel.count(state) === 0 && rows.length < height - 2)
+    rows.push(emptyPanelRow(state, panel.example));
   while (rows.length < height - 2) rows.push([]);
   const borderStyle = isOpen ? { tone: 'command' as const } : { dim: true };
   const title = span(panel.title ?? panel.name, isOpen ? { bold: true } : { dim: true });
@@ -101,9 +104,12 @@ function hiddenText(state: ScreenState, panel: LivePanel, shown: number): string
   return parts.join('   ');
 }
 
-function emptyPanelRow(state: ScreenState, name: PanelName, example: string): ScreenRow {
-  if (isStatusForbidden(state) && name !== 'queues')
-    return [dim(`This panel needs the permission \`read all\`. ${formatKey(BROWSER_KEY)} lists what you can read.`)];
+function forbiddenRows(name: PanelName, width: number, height: number): ScreenRow[] {
+  const alternative = name in PANEL_COLLECTIONS ? ` ${formatKey(BROWSER_KEY)} lists what you can read.` : '';
+  return wrapText(FORBIDDEN_PANEL_TEXT + alternative, width, height).map((line) => [dim(line)]);
+}
+
+function emptyPanelRow(state: ScreenState, example: string): ScreenRow {
   if (!canSuggestWrites(state)) return [dim('Nothing to show yet.')];
   return [dim('Nothing to show yet. Try '), span(example, { tone: 'command' })];
 }

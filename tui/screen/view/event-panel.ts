@@ -5,6 +5,7 @@ import type { Tone } from '../../format/tone.js';
 import { wrapText } from '../../terminal/cells.js';
 import { DEADLOCK_CAUSE } from '../state/deadlock-events.js';
 import type { EventKind, LoggedEvent, NewEvent, ScreenState } from '../state/screen-state.js';
+import { isLoginRefused, isStatusForbidden } from '../state/selectors.js';
 import type { LivePanel } from './live-panel.js';
 import { maskSessionIds } from './masked-names.js';
 import { dim, type ScreenRow, span } from './row.js';
@@ -22,17 +23,28 @@ const EVENT_STYLES: Readonly<Record<EventKind, { glyph: GlyphName; tone: Tone }>
 export const EVENT_PANEL: LivePanel = {
   name: 'events',
   count: ({ feed }) => feed.length,
-  renderTable: ({ feed }, { width, offset, rows }, theme) =>
-    feed
+  renderTable(state, { width, offset, rows }, theme) {
+    const note = explainMissingEvents(state);
+    if (note !== '' && state.feed.length === 0) return wrapText(note, width, rows).map((line) => [dim(line)]);
+    return state.feed
       .toReversed()
       .slice(offset, offset + rows)
       .flatMap((event) => eventRows(event, width, theme))
-      .slice(0, rows),
-  renderSummary({ feed }, theme) {
-    const last = feed.at(-1);
+      .slice(0, rows);
+  },
+  renderSummary(state, theme) {
+    const note = explainMissingEvents(state);
+    if (note !== '') return [dim(` ${note}`)];
+    const last = state.feed.at(-1);
     return last === undefined ? [dim(' no events yet')] : [span(' '), ...(eventRows(last, 1000, theme)[0] ?? [])];
   },
 };
+
+function explainMissingEvents(state: ScreenState): string {
+  if (isLoginRefused(state)) return 'Events need a login. Restart the TUI with a valid secret.';
+  // Nodes do not announce a grant, and asking again would be a stream of rejected requests.
+  return isStatusForbidden(state) ? 'Events need the permission `read all`. After a grant, restart the TUI.' : '';
+}
 
 const EVENT_ROWS_MAX = 3;
 

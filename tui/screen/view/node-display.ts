@@ -60,6 +60,8 @@ const CONDITION_STYLES: Readonly<Record<NodeCondition | 'cut-off', ConditionStyl
   paused: { glyph: 'paused', label: 'PAUSED', tone: 'warn' },
 };
 
+const REFUSED_STYLE: ConditionStyle = { glyph: 'flag', label: 'REFUSED', tone: 'warn' };
+
 /** Conditions that are past events, so their age is displayed as `3s ago`. */
 const ENDED_CONDITIONS: ReadonlySet<string> = new Set(['killed', 'stopped', 'failed']);
 
@@ -120,7 +122,7 @@ export function describeNode(state: ScreenState, node: NodeView, theme: Theme): 
   const replica = focusedReplica ?? node.groups[COORDINATION_GROUP];
   const showsCoordination = condition === 'no-replica' && replica !== undefined;
   // Its symbol and colour stay plain, so that it does not look like a second leader of the displayed group.
-  const style = CONDITION_STYLES[condition];
+  const style = condition === 'down' && node.isRefused ? REFUSED_STYLE : CONDITION_STYLES[condition];
   const stale_ms = staleDuration(state, node);
   const laggingGroups = listLaggingGroups(state, node);
   const isCutFromGroup = condition === 'cut-off' || isCutFrom(state, node, group);
@@ -255,6 +257,7 @@ function describeCondition(state: ScreenState, node: NodeView, condition: NodeDi
     case 'silent':
       return `no response for ${formatDuration(state.now - (node.heard ?? state.now))}`;
     case 'down':
+      if (node.isRefused) return `login: ${node.reason}`;
       return `${node.reason || 'no connection'}${isReachedByPeers(state, node.id) ? ', but peers reach it' : ''}`;
     default:
       return describeProcess(state, node, condition);

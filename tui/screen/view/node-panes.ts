@@ -5,9 +5,10 @@ import { formatLogMessage } from '../../health/log-view.js';
 import { displayWidth, fitToWidth, wrapText } from '../../terminal/cells.js';
 import type { ScrollRange } from '../state/browser-input.js';
 import type { NodeLine, ScreenState } from '../state/screen-state.js';
-import { focusedGroup, scrolledState, sortedNodes } from '../state/selectors.js';
+import { focusedGroup, isStatusForbidden, scrolledState, sortedNodes } from '../state/selectors.js';
 import { BOX_FRAME_WIDTH, drawBox } from './box.js';
 import { type ScreenLayout, WIDE_CARD_WIDTH_MIN, widthAt } from './layout.js';
+import { FORBIDDEN_PANEL_TEXT } from './live-panel.js';
 import { dim, joinSegments, rowWidth, type ScreenRow, span } from './row.js';
 import type { Theme } from './theme.js';
 
@@ -73,23 +74,30 @@ function commandHints(state: ScreenState): ScreenRow[][] {
     return [[command, dim(` for ${description}`)], [command]];
   };
   return [
-    ...(content === 'group' ? [] : [hint('', `group ${focusedGroup(state)}`)]),
+    ...(content === 'group' ? [] : [hint('', nameDisplayedGroup(state))]),
     ...(content === 'all' ? [] : [hint('--all', 'all groups')]),
     ...(content === 'raw' || !hasLogFiles ? [] : [hint('--raw', 'log files')]),
   ];
 }
 
+function nameDisplayedGroup(state: ScreenState): string {
+  const group = focusedGroup(state);
+  return group === '' ? 'one group' : `group ${group}`;
+}
+
 function buildPanes(state: ScreenState, { mode, columns }: ScreenLayout): Pane[] {
   const { node, content } = state.logs;
   const lines = selectLines(state);
-  const subject = content === 'raw' ? 'log files' : content === 'all' ? 'all groups' : `group ${focusedGroup(state)}`;
+  const subject = content === 'raw' ? 'log files' : content === 'all' ? 'all groups' : nameDisplayedGroup(state);
+  const emptyText = content !== 'raw' && isStatusForbidden(state) ? FORBIDDEN_PANEL_TEXT : 'nothing yet';
   const isOneList = mode !== 'cards' || node !== null || content === 'raw';
   const ids = isOneList ? [node] : sortedNodes(state).map(({ id }) => id);
   return ids.map((id, index) => {
     const width = widthAt(index, ids.length, columns);
     const own = lines.filter((line) => id === null || line.node === id);
     const labels = [...(id === null ? (['node'] as const) : []), ...(content === 'all' ? (['group'] as const) : [])];
-    const rows = own.length === 0 ? [[dim('nothing yet')]] : lineRows(own, labels, width, isOneList);
+    const emptyRows = wrapText(emptyText, width - BOX_FRAME_WIDTH, LINE_ROWS_MAX).map((line) => [dim(line)]);
+    const rows = own.length === 0 ? emptyRows : lineRows(own, labels, width, isOneList);
     return { title: `${id ?? 'all nodes'}: ${subject}`, width, rows };
   });
 }

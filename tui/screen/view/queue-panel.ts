@@ -4,6 +4,7 @@ import { formatCompactCount, formatRate } from '../../format/format.js';
 import { displayWidth } from '../../terminal/cells.js';
 import { countQueues, type QueuePanelRow, selectQueues } from '../state/queue-rows.js';
 import type { ScreenState } from '../state/screen-state.js';
+import { isStatusForbidden } from '../state/selectors.js';
 import { type LivePanel, listPanel, type PanelColumn } from './live-panel.js';
 import { dim, rowWidth, type ScreenRow, span, type TextSpan } from './row.js';
 
@@ -35,7 +36,10 @@ function queueColumns(width: number, visible: readonly QueuePanelRow[], state: S
     figure('OUT/S', (queue) => numberSpan(formatRate(queue.outgoingPerSecond))),
   ];
   const total = countQueues(state);
-  const name = text(total > visible.length ? `${visible.length} of ${total}` : 'QUEUE', (queue) => span(queue.name));
+  const plus = isStatusForbidden(state) && state.queueListing.isPartial ? '+' : '';
+  const name = text(total > visible.length || plus ? `${visible.length} of ${total}${plus}` : 'QUEUE', (queue) =>
+    span(queue.name),
+  );
   // WHY, DELAYED and BLOCKED appear only while they have a value, because they displace the rates and the workers.
   let columns: SizedColumn[] = [
     count('READY', ({ ready }) => ready),

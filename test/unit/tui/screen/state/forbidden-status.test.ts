@@ -5,6 +5,9 @@ import type { ScreenStore } from '../../../../../tui/screen/command-runner.js';
 import { pollQueues } from '../../../../../tui/screen/queue-poller.js';
 import { summarizeHealth } from '../../../../../tui/screen/state/health-summary.js';
 import type { ScreenClock } from '../../../../../tui/screen/state/store.js';
+import { QUEUE_PANEL } from '../../../../../tui/screen/view/queue-panel.js';
+import { createTheme } from '../../../../../tui/screen/view/theme.js';
+import { stub } from '../../../../support/stub.js';
 import { downEvent, leaderState, statusEvent } from '../../../../support/tui/fake-cluster.js';
 import { healthyScreen } from '../../../../support/tui/headless-screen.js';
 
@@ -51,5 +54,45 @@ describe('a user whose permission `read all` changes', () => {
     expect(await countPollsAfter(report('n1'))).to.equal(0);
     expect(await countPollsAfter(forbid('n1'))).to.equal(1);
     stop();
+  });
+});
+
+describe('the queue panel of a user without `read all`', () => {
+  /** Polls once per round. A round gives the number of queues in each shard, or null if the shard is unavailable. */
+  async function renderAfter(...rounds: Record<string, number | null>[]): Promise<string[]> {
+    const screen = healthyScreen();
+    let counts = rounds[0] ?? {};
+    const read = async (_: string, [, , n]: [string, string, number], { group }: { group: string }) => {
+      const count = counts[group];
+      if (count == null) throw new Error('no leader');
+      return { value: Array.from({ length: Math.min(count, n) }, (_, i) => [`${group}-${i}`, 1, 0, 0, 0, 0, 0, []]) };
+    };
+    const cluster = stub<Cluster>({ groups: Object.keys(counts), read: read as Cluster['read'] });
+    const stop = pollQueues(async () => cluster, screen.store, screen.clock);
+    screen.observe(forbid('n1'), forbid('n2'), forbid('n3'));
+    for (counts of rounds) {
+      screen.advance(2000);
+      await new Promise(setImmediate);
+    }
+    stop();
+    const theme = createTheme({ ascii: false, colour: false });
+    const rows = QUEUE_PANEL.renderTable(screen.state, { width: 80, offset: 0, rows: 4 }, theme);
+    return rows.map((row) => row.map(({ text }) => text).join(''));
+  }
+
+  it('marks the total as a minimum if a shard has more queues than are read, or has never responded', async () => {
+    expect((await renderAfter({ s0: 10, s1: 10 }))[0]).to.match(/^3 of 20 /);
+    expect((await renderAfter({ s0: 125, s1: 10 }))[0]).to.match(/^3 of 60\+ /);
+    expect((await renderAfter({ s0: 2, s1: null }))[0]).to.match(/^2 of 2\+ /);
+  });
+
+  it('shows the queues of an unavailable shard as last known, until the shard responds again', async () => {
+    const outage = [
+      { s0: 1, s1: 1 },
+      { s0: 1, s1: null },
+    ];
+    const areLastKnown = (rows: string[]) => rows.slice(1).map((row) => row.includes('last known'));
+    expect(areLastKnown(await renderAfter(...outage))).to.deep.equal([false, true]);
+    expect(areLastKnown(await renderAfter(...outage, { s0: 1, s1: 1 }))).to.deep.equal([false, false]);
   });
 });

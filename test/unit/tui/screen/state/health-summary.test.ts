@@ -141,6 +141,15 @@ describe('cluster health summary', () => {
     expect(formatSummary(screen)).to.include('the CA certificate "CN=Issuing" of n1 expires on 2027-01-02');
   });
 
+  for (const [reason, state] of [
+    ['certificate expires', { certificate_ends: Date.UTC(2027, 0, 2), expiring_ca: 'CN=Issuing' }],
+    ['disk is nearly full', { space: 'low' }],
+  ] as const)
+    it(`reports that a ${reason} within the 31 cells that a long cluster name leaves of 80 columns`, () => {
+      const screen = localClusterScreen().observe({ kind: 'status', node: 'n1', whole: false, state });
+      expect(summarizeHealth(screen.state).texts.find(({ length }) => length <= 31)).to.include(reason);
+    });
+
   it('does not warn about a node that only the TUI cannot reach', () => {
     const members = ['n1', 'n2', 'n3'].map((id) => ({ id, address: '', connected: true, leaving: false }));
     const screen = healthyScreen().observe({
