@@ -96,6 +96,8 @@ export class AuditLog {
 
   /** Logs a failed login. The logged user is the name in the secret, which is unverified. */
   logFailedLogin(address: string, secret: Buffer, { code }: ConcordError): void {
+    // Other errors mean that this node could not check the secret, for example during an election.
+    if (code !== 'LOGIN_FAILED') return;
     const user = parseSecret(secret.toString())?.user ?? null;
     this.#logLogin({ ...NO_ACTOR, user, credential: secret.length > 0 ? 'secret' : 'none', address }, code);
   }

@@ -162,6 +162,12 @@ describe('the audit log', () => {
       expect(JSON.stringify(lines)).not.to.include(sensitive);
   });
 
+  it('logs no failed login if the node could not check the secret', () => {
+    for (const code of ['NOT_LEADER', 'NO_LEADER', 'STOPPING', 'TIMEOUT', 'LOGIN_FAILED'] as const)
+      audit.logFailedLogin(CLIENT_ADDRESS, Buffer.from(USER_SECRET), new ConcordError(code));
+    expect(lines.map(({ outcome }) => outcome)).to.deep.equal(['LOGIN_FAILED']);
+  });
+
   it('limits login failures per host, and logs how many it suppressed', async () => {
     const fail = (address: string) =>
       audit.logFailedLogin(address, Buffer.from(USER_SECRET), new ConcordError('LOGIN_FAILED'));
