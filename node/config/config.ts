@@ -369,7 +369,12 @@ function checkConflicts(config: NodeConfig, report: ConflictReporter): void {
   const { heartbeat_ms, election_ms, segment_bytes, log_budget, cert, key, ca, insecure } = config;
   const files = [cert, key, ca].filter((path) => path !== '');
   const problem = validatePeers(config);
-  if (problem !== null) report(['peers', 'join'], `peers: ${problem}`);
+  if (config.from !== '' && config.join.length > 0)
+    report(
+      ['from', 'join'],
+      'from: cannot be combined with join: to restore the backup as a new cluster, remove join; to join an existing cluster, remove from',
+    );
+  else if (problem !== null) report(['peers', 'join'], `peers: ${problem}`);
   if (config.http === config.listen) report(['http', 'listen'], 'http: must use a different port than listen');
   if (heartbeat_ms * 3 > election_ms)
     report(['heartbeat_ms', 'election_ms'], 'heartbeat_ms must be at most a third of election_ms');
@@ -402,7 +407,7 @@ function isOpenToScrapers({ http, listen, cert }: NodeConfig): boolean {
 
 function validatePeers({ peers, join, from, id }: NodeConfig): string | null {
   const ids = [...peers.keys()];
-  if (from !== '' && (join.length > 0 || ids.some((other) => other !== id)))
+  if (from !== '' && ids.some((other) => other !== id))
     return `a backup is restored on a single node, and the others join it afterwards: list only ${id}`;
   if (ids.length > LIMITS.members_max) return `at most ${LIMITS.members_max} members are allowed`;
   if (ids.length === 0 && from === '')

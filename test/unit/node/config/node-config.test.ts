@@ -73,7 +73,7 @@ describe('node configuration', () => {
     expect(readFromFlags({ ...REQUIRED_FLAGS, peers: 'n1=127.0.0.1:7101', from })).to.include({ from });
     expect(configError({ ...REQUIRED_FLAGS, from })).to.contain('list only n1');
     expect(configError({ ...REQUIRED_FLAGS, peers: undefined, join: '127.0.0.1:7102', from })).to.contain(
-      'list only n1',
+      'command line: from: cannot be combined with join',
     );
   });
 
