@@ -104,7 +104,7 @@ export const USER_COMMANDS = {
       },
     ],
     effect: 'reads',
-    returns: '{user, may, secrets, secret, authority}',
+    returns: '{user, may, secrets, secret, authority, removed?}',
     help: 'create a user, set permissions, or rotate a secret',
     details:
       "Everything that is not granted is denied. Granting permissions to an existing user replaces the user's previous permissions. A new user gets a secret, which is shown once and cannot be retrieved later. Clients pass the secret in CONCORD_SECRET or in a file.",
@@ -141,6 +141,7 @@ interface UserResult {
   readonly secret: string | null;
   /** The CA of the new secret, or null if the nodes trust only one CA. */
   readonly authority: string | null;
+  readonly removed?: true;
 }
 
 async function changeUser(
@@ -189,7 +190,14 @@ async function changeUser(
   if (action === 'remove') {
     const receipt = await cluster.command('user.remove', [name], options);
     if (receipt.value === null) throw new ConcordError('NO_SUCH_USER', `user ${name} does not exist`);
-    return outcomeOf(receipt, { user: name, may: describePermissions([]), secrets: 0, secret: null, authority: null });
+    return outcomeOf(receipt, {
+      user: name,
+      may: describePermissions([]),
+      secrets: 0,
+      secret: null,
+      authority: null,
+      removed: true,
+    });
   }
   if (action === 'secret') return issueSecret(false);
   if (action === 'forget') preventLockout(name, await fetchAuthorityStatus(cluster, options));
@@ -229,7 +237,8 @@ function describePermissions(permissions: readonly Permission[]): string {
   return formatPermissions(permissions) || 'nothing';
 }
 
-function formatUser({ user, may, secret, authority }: UserResult, separator = ' '): string {
+function formatUser({ user, may, secret, authority, removed }: UserResult, separator = ' '): string {
+  if (removed) return `removed user ${user}`;
   const label = secret?.includes('\n') ? 'its two secrets, shown once:\n' : `its secret, shown once:${separator}`;
   return [
     `${user} may ${may}`,
