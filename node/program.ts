@@ -24,6 +24,7 @@ import {
   checkBootstrap,
   checkOrigin,
   explainLostData,
+  isRestoreOnUsedDirectory,
   recordOrigin,
   recordRestore,
   wouldBootstrap,
@@ -49,6 +50,7 @@ async function main(args: readonly string[]): Promise<void> {
     credentials = await readCertificates(resolved.config);
     // Check the bootstrap before the log file creates the data directory. With `rejoin`, the check runs later.
     if (!resolved.isCheckOnly && !resolved.config.rejoin) checkBootstrap(resolved);
+    if (resolved.isCheckOnly && isRestoreOnUsedDirectory(resolved.config)) checkOrigin(resolved.config);
     if (resolved.isCheckOnly) validateLogDestination(resolved.config.log_file, resolved.config.data);
     else checkSecondCluster(resolved.config);
   } catch (error) {
@@ -161,15 +163,12 @@ async function main(args: readonly string[]): Promise<void> {
     const network = new (await import('../protocol/tls/network.js')).TlsNetwork(credentials);
     const certificate = new CertificateReloader(config, network, {
       onChanged(renewed, previous) {
-        const { name, expiring_ca } = renewed;
-        log.event('certificate renewed', {
-          name,
-          ends: formatExpiryDate(renewed),
-          ...(expiring_ca && { expiring_ca }),
-        });
+        log.event('certificate renewed', certificateFields(renewed));
         const lockout = describeLockout(renewed, previous, node?.node?.groups.users.all() ?? []);
         if (lockout !== null) log.event('certificate locks users out', lockout);
       },
+      onExpiring: (current, hasExpired) =>
+        log.event(hasExpired ? 'certificate expired' : 'certificate expires soon', certificateFields(current)),
       onInvalid: (error) => log.event('certificate not taken', { error: error.message }),
       onNameNotStored: (error) => log.event('certificate name not stored', { error: error.message }),
     });
@@ -212,11 +211,15 @@ async function main(args: readonly string[]): Promise<void> {
       config.cert,
       () => node?.node?.state().members.map(({ address }) => address) ?? [],
     );
+    let isNameProved = false;
     const handlers: NodeRunnerHandlers = {
       event: (event, fields) => {
         log.event(event, fields);
         addresses.onEvent(event);
-        if (event === 'member') void tls?.certificate.storeName();
+        // `tls_name` can be a mistake. It has proved to work only once this node knows a leader.
+        const provesName = config.tls_name === '' ? event === 'member' : event === 'role' && fields['leader'] !== '';
+        if (provesName && !isNameProved) void tls?.certificate.storeName();
+        isNameProved ||= provesName;
         if (event === 'member')
           membership = {
             node: config.id,
@@ -285,6 +288,11 @@ function describeCertificate(credentials: Credentials): string {
   const { name, expiring_ca } = credentials;
   const subject = expiring_ca && `${describeExpiring(expiring_ca)} `;
   return `\nThe certificate is valid for ${name}, as server and client, and ${subject}expires on ${formatExpiryDate(credentials)}.\n`;
+}
+
+function certificateFields(credentials: Credentials) {
+  const { name, expiring_ca } = credentials;
+  return { name, ends: formatExpiryDate(credentials), ...(expiring_ca && { expiring_ca }) };
 }
 
 function formatExpiryDate({ expires_at }: Credentials): string {

@@ -441,6 +441,22 @@ export function toErrorDetails(value: unknown): ErrorDetails {
 const QUORUM_HINT =
   'Start or resume the missing nodes, or repair the network between the nodes. If a majority is permanently lost, restore the cluster from a backup.';
 
+/** The hints for the values of `details.certificate`. */
+const CERTIFICATE_HINTS: ReadonlyMap<unknown, string> = new Map([
+  [
+    'foreign_name',
+    "Check that the address belongs to the secret's cluster. If that cluster was renamed, ask an operator for a new secret.",
+  ],
+  [
+    'foreign_ca',
+    "Check that the address belongs to the secret's cluster. If that cluster has a new CA, ask an operator for a new secret.",
+  ],
+  [
+    'invalid',
+    "If the node's certificate has expired, an operator must renew it. Otherwise, check this machine's clock and the CA that it trusts.",
+  ],
+]);
+
 /** Marks the errors of every copy of the library in a process, so that `instanceof` recognizes them. */
 const ERROR_BRAND = Symbol.for('concord.error');
 
@@ -477,6 +493,8 @@ export class ConcordError extends Error {
     if (this.details['quorum'] !== undefined)
       return this.definite ? QUORUM_HINT : `${QUORUM_HINT} ${CODES.TIMEOUT.hint}`;
     if (this.definite && this.details['reason'] === 'TOO_MANY_CONNECTIONS') return CODES.TOO_MANY_CONNECTIONS.hint;
+    const certificateHint = CERTIFICATE_HINTS.get(this.details['certificate']);
+    if (this.definite && certificateHint !== undefined) return certificateHint;
     if (this.details['load_timeout_ms'] !== undefined)
       return 'Check the data source that the load function queries, or raise `load_timeout_ms`.';
     if (this.details['other_lock'] !== undefined)

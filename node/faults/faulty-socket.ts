@@ -61,8 +61,9 @@ export class FaultySocket implements Socket {
   accept(socket: Socket, createOwner: (socket: Socket) => SocketHandlers): SocketHandlers {
     this.#socket = socket;
     this.#isAccepting = true;
-    // It changes during the TLS handshake.
-    Object.defineProperty(this, 'certified', { get: () => socket.certified });
+    // They change during the TLS handshake.
+    for (const key of ['certified', 'serverName'] as const)
+      Object.defineProperty(this, key, { get: () => socket[key] });
     this.#owner = createOwner(this);
     return this.#createHandlers(this.#owner);
   }

@@ -28,6 +28,8 @@ const ERROR_EVENTS: ReadonlySet<NodeEvent> = new Set(['replica stopped', 'replic
 /** Events that can require action by an operator. */
 const WARNING_EVENTS: ReadonlySet<NodeEvent> = new Set([
   'backup aborted',
+  'certificate expired',
+  'certificate expires soon',
   'certificate locks users out',
   'certificate name not stored',
   'certificate not taken',

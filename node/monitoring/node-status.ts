@@ -16,6 +16,7 @@ import { OPERATIONS, type ResultOf } from '../../protocol/schema/operations.js';
 import { fromPairs } from '../../protocol/schema/primitives/named-values.js';
 import { lockModeName } from '../../protocol/schema/services/locks.js';
 import { SESSION_SERVICE } from '../../protocol/schema/services/sessions.js';
+import { CERTIFICATE_WARNING_MS } from '../../protocol/tls/chain.js';
 import type { KeyEvictor } from '../cache/key-evictor.js';
 import type { LossReporter } from '../cache/loss-reporter.js';
 import type { NodeCache } from '../cache/node-cache.js';
@@ -45,9 +46,6 @@ import { reportLoads } from './load-report.js';
 const LISTED_QUEUES_MAX = 8;
 const LISTED_WORKERS_MAX = 3;
 const LISTED_LOADS_MAX = 8;
-
-/** The node's status reports its certificate if the certificate expires within this time. */
-const CERTIFICATE_WARNING_MS = 7 * 86_400_000;
 
 export interface StatusSources {
   readonly env: Environment;

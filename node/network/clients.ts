@@ -56,6 +56,8 @@ export class ClientConnection implements Requester {
   acceptsChunkedValues = false;
   renewsChunks = false;
   isKeepaliveThread = false;
+  /** The name that the client expects in this node's certificate, or ''. */
+  serverName = '';
   #replyReplacers: Map<number, ReplaceReply> | undefined;
   #acceptsCapacityReports = false;
   #session = 0;

@@ -289,6 +289,7 @@ export class NodeNetwork {
             client.acceptsAvoidedMembers = hello.features.includes(FEATURE_AVOIDED);
             client.acceptsChunkedValues = hello.features.includes(FEATURE_CHUNKED_VALUES);
             client.renewsChunks = hello.features.includes(FEATURE_CHUNK_RENEWAL);
+            client.serverName = socket.serverName ?? '';
             client.isKeepaliveThread = findClaim(hello.features, 'purpose') === 'keepalive';
             if (hello.features.includes(FEATURE_RESERVE)) client.startCapacityReports();
             if (login !== null) this.#idleTimeout.start();

@@ -6,6 +6,7 @@
 import { text } from '../../protocol/encoding/fields.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { ActiveCertificate } from '../environment/environment.js';
+import type { ClientConnection } from '../network/clients.js';
 import type { AdminResponder } from './admin.js';
 
 /** Maximum length of one PEM file, about ten times that of a chain of ten certificates. */
@@ -14,11 +15,12 @@ const pemField = text(PEM_LENGTH_MAX);
 
 /**
  * `{}` returns the PEM files, and `{cert, key, ca}` replaces them. `{status: true}` returns the node's CAs, the name
- * that it expects, and why it rejected the files on disk, if it did.
+ * that it expects, the users that are connected with another name, and why it rejected the files on disk, if it did.
  * @throws FieldError, ConcordError
  */
 export function handleCertificateRequest(
   certificate: ActiveCertificate | undefined,
+  clients: Iterable<ClientConnection>,
   argument: Readonly<Record<string, unknown>>,
   done: AdminResponder,
 ): void {
@@ -28,7 +30,11 @@ export function handleCertificateRequest(
     return;
   }
   if (argument['status'] === true) {
-    done(null, { ...certificate.authorities, tls_name: certificate.name, refusal: certificate.rejectionReason });
+    const { authorities, name, rejectionReason } = certificate;
+    const users = [...clients].flatMap(({ user, serverName }) =>
+      user === undefined || ['', name.toLowerCase()].includes(serverName.toLowerCase()) ? [] : [user],
+    );
+    done(null, { ...authorities, tls_name: name, other_name_users: [...new Set(users)], refusal: rejectionReason });
     return;
   }
   const { cert, key, ca } = argument;

@@ -408,7 +408,8 @@ export class Subsystems {
           this.files.admin.runAdminRequest(command, argument, done),
         ),
       handleInvitation: (argument, done) => invitations.handle(argument, done),
-      handleCertificate: (argument, done) => handleCertificateRequest(env.certificate, argument, done),
+      handleCertificate: (argument, done) =>
+        handleCertificateRequest(env.certificate, this.network.clients.all(), argument, done),
       handleBackup: (argument, deadline_ms, done) => backup.handle(argument, now() + deadline_ms, done),
       compactor: new Compactor({
         scheduler: env.scheduler,

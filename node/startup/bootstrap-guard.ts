@@ -66,6 +66,11 @@ export function recordOrigin({ data, from }: Pick<NodeConfig, 'data' | 'from'>):
   if (isRegularFile(from)) writeFileSync(join(data, ORIGIN_FILE), from, { flush: true });
 }
 
+/** True if a start would call `checkOrigin`. With `rejoin`, that depends on the other members. */
+export function isRestoreOnUsedDirectory({ data, from, rejoin }: NodeConfig): boolean {
+  return from !== '' && !rejoin && existsSync(identityPath(data));
+}
+
 /** @throws ConcordError BAD_CONFIG unless the existing node was restored from `from`, which makes this a restart */
 export function checkOrigin(config: NodeIdAndDirectory & Pick<NodeConfig, 'from'>): void {
   if (readIfPossible(join(config.data, ORIGIN_FILE)) === config.from || wasRestored(config)) return;

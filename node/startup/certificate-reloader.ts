@@ -15,7 +15,7 @@ import {
   readStoredTlsName,
   TLS_NAME_FILE,
 } from '../../protocol/tls/certificate-files.js';
-import { validFromMs, validToMs } from '../../protocol/tls/chain.js';
+import { CERTIFICATE_WARNING_MS, validFromMs, validToMs } from '../../protocol/tls/chain.js';
 import {
   CertificateTimeError,
   type Credentials,
@@ -41,6 +41,8 @@ const PEM_FILE_NAMES = ['ca', 'cert', 'key'] as const;
 
 export interface CertificateHandlers {
   onChanged(credentials: Credentials, previous: Credentials): void;
+  /** The chain in use expires soon, or has expired. Called once for each of the two. */
+  onExpiring(credentials: Credentials, hasExpired: boolean): void;
   /** The files are unusable, so the previous certificate stays in use. Called once for each cause. */
   onInvalid(error: Error): void;
   /** The cluster's name could not be written to the data directory. Every reload retries. */
@@ -82,6 +84,7 @@ export class CertificateReloader implements ActiveCertificate {
   #reloadError: string | null = null;
   /** When the current files must be validated again even if unchanged, in ms since 1970. */
   #revalidate_at: number;
+  #reportedExpiry = '';
   #isNamePending = false;
   readonly #previousRoots = new Set<string>();
   #timer: NodeJS.Timeout | undefined;
@@ -94,6 +97,7 @@ export class CertificateReloader implements ActiveCertificate {
     this.#network = network;
     this.#handlers = handlers;
     this.#revalidate_at = nextValidityChange(network.files, Date.now());
+    this.#reportExpiry(Date.now());
     this.#scheduleReload(this.#revalidate_at);
   }
 
@@ -166,10 +170,12 @@ export class CertificateReloader implements ActiveCertificate {
     if (this.#isNamePending) await this.#storeNameNow();
     const now = Date.now();
     let next_at = this.#revalidate_at;
+    let isOnlyExpired = false;
     try {
       const pemFiles = await this.#readFiles();
       const previous = this.#network.credentials;
       const isChanged = PEM_FILE_NAMES.some((name) => pemFiles[name] !== previous[name]);
+      isOnlyExpired = !isChanged && now >= previous.expires_at;
       if (isChanged || now >= this.#revalidate_at) {
         const credentials = parseCredentials(pemFiles, this.name, now);
         next_at = nextValidityChange(pemFiles, now);
@@ -181,10 +187,19 @@ export class CertificateReloader implements ActiveCertificate {
       this.#reloadError = null;
     } catch (error) {
       const { message } = error as Error;
-      if (message !== this.#reloadError) this.#handlers.onInvalid(error as Error);
+      if (message !== this.#reloadError && !isOnlyExpired) this.#handlers.onInvalid(error as Error);
       this.#reloadError = message;
     }
+    this.#reportExpiry(now);
     this.#scheduleReload(next_at > now ? next_at : Number.POSITIVE_INFINITY);
+  }
+
+  #reportExpiry(now: number): void {
+    const { credentials } = this.#network;
+    const left_ms = credentials.expires_at - now;
+    const expiry = left_ms < CERTIFICATE_WARNING_MS ? `${left_ms <= 0} ${credentials.chain}` : '';
+    if (expiry !== '' && expiry !== this.#reportedExpiry) this.#handlers.onExpiring(credentials, left_ms <= 0);
+    this.#reportedExpiry = expiry;
   }
 
   #scheduleReload(time: number): void {

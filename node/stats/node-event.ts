@@ -5,6 +5,8 @@ export type NodeEvent =
   | 'audit'
   | 'backup aborted'
   | 'backup restored'
+  | 'certificate expired'
+  | 'certificate expires soon'
   | 'certificate locks users out'
   | 'certificate name not stored'
   | 'certificate not taken'

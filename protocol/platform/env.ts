@@ -48,6 +48,8 @@ export interface Socket {
    * Absent without TLS, in which case there is no authentication.
    */
   readonly certified?: boolean;
+  /** For an accepted TLS socket: the name that the other end expects in the certificate (SNI), or ''. */
+  readonly serverName?: string;
   /** The IP address of this end, or '' while the socket is not connected. Absent if the network cannot know it. */
   localHost?(): string;
   /** The number of bytes that `write` has accepted but not yet passed to the operating system. */

@@ -47,9 +47,12 @@ function describeInvalidSecret(text: string): string {
   if (/^[^\s/]+:\d+\/[^\s/]+@/.test(text))
     return 'holds an invitation for `concord-node setup` instead of a secret; create a secret with `concord user`';
   const tokens = text.split(/\s+/);
-  const validCount = tokens.filter((token) => parseSecret(token) !== undefined).length;
-  if (validCount === tokens.length) return 'holds secrets of different users or clusters; keep only those of one user';
-  if (validCount > 0) return `holds other text besides a secret; keep only the secret: ${SECRET_FORMAT_HINT}`;
+  const users = tokens.flatMap((token) => parseSecret(token)?.user ?? []);
+  if (users.length === tokens.length)
+    return new Set(users).size > 1
+      ? 'holds secrets of different users; keep only those of one user'
+      : 'holds secrets with different cluster names after the @; keep only those with the current name of the cluster';
+  if (users.length > 0) return `holds other text besides a secret; keep only the secret: ${SECRET_FORMAT_HINT}`;
   const key = /^[\w.-]+@[\w.-]+\/([\w-]*)$/.exec(text)?.[1];
   if (key !== undefined && key.length !== 43)
     return `holds an invalid secret: it has ${key.length} characters after the slash instead of 43; copy the secret again`;

@@ -8,6 +8,7 @@ import { forwardSocketEvents, wrapSocket } from '../platform/real-env.js';
 export class AcceptedSocket extends DeferredSocket {
   /** True if the other end presented a node certificate of this cluster. Set before the first event. */
   certified = false;
+  serverName = '';
   readonly #tcpSocket: net.Socket;
   #handlers: SocketHandlers | null = null;
   #isSecured = false;
@@ -37,6 +38,7 @@ export class AcceptedSocket extends DeferredSocket {
     const handlers = this.#handlers;
     if (handlers === null || this.#tcpSocket.destroyed) return;
     this.certified = certified;
+    this.serverName = socket.servername || '';
     this.#isSecured = true;
     forwardSocketEvents(socket, handlers);
     socket.on('data', (chunk) => handlers.data(chunk));

@@ -15,6 +15,9 @@ const CHAIN_LENGTH_MAX = 10;
 /** Limits the search for certification paths, which is exponential in the number of cross-signed copies. */
 const CERT_PATHS_MAX = 500;
 
+/** A node warns of a certificate that expires within this time. */
+export const CERTIFICATE_WARNING_MS = 7 * 86_400_000;
+
 /** The ID by which secrets identify a CA: the first 16 bytes of the SHA-256 of its public key. */
 export function keyIdOf({ publicKey }: X509Certificate): Buffer {
   const key = publicKey.export({ type: 'spki', format: 'der' });

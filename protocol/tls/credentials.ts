@@ -58,7 +58,7 @@ export function parseCredentials(files: PemFiles, name = '', now = Date.now()): 
     throw new Error("cert has no DNS name: have it issued with the cluster's name as a subject alternative name");
   if (!isIssuedFor(leaf, dnsName))
     throw new Error(
-      `cert is not valid for ${dnsName}: it was issued for ${leaf.subjectAltName ?? 'no name'}; nodes and secrets expect that name, so have the certificate issued for it, or change the cluster's name with the setting tls_name`,
+      `cert is not valid for ${dnsName}: it was issued for ${leaf.subjectAltName ?? 'no name'}; have it issued for ${dnsName}, which is the setting tls_name or else the name that the node has stored. To rename the cluster, follow "Changing the name" in the manual, because a node with another name cannot reach its peers`,
     );
   // A node is both a TLS server and a TLS client of other nodes.
   const purposes: readonly string[] | undefined = leaf.keyUsage;

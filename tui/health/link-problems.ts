@@ -109,7 +109,7 @@ function linkAdvice(id: string, report: LinkFailure | undefined): Text {
     case 'dns':
       return `make the host name in ${report.address} resolve, or correct the address of ${id} in the settings`;
     case 'certificate':
-      return 'check cert, key and ca on both nodes, and their clocks; replace files that have expired or come from another CA: nodes reload them every minute';
+      return 'check cert, key and ca on both nodes, and their clocks; replace files that have expired or come from another CA: nodes reload them every minute. Each certificate must also have the name that the other node expects: compare the names that `concord-node --check` prints, and see "Changing the name" in the manual';
     case 'wrong_cluster':
     case 'wrong_node':
       return `a node other than ${id} listens at ${report.address}: check the addresses and data directories in the settings`;

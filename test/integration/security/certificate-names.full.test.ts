@@ -169,6 +169,40 @@ describe('the name in the certificates of a cluster', () => {
     await waitForName('n1', NAME);
   });
 
+  it('does not store a `tls_name` with which the node reaches no quorum, so that the change can be undone', async () => {
+    install(NAME);
+    await start(2);
+    const node = cluster.node('n2');
+    const { flags } = node.plan;
+    await node.stop();
+    install(OTHER);
+    expect((await node.startExpectingExit()).stderr).to.include('"Changing the name"');
+    await node.start({ flags: [...flags, '--tls-name', OTHER] });
+    await until('n2 has failed to reach n1', () => node.log().some(({ cause }) => cause === 'certificate'));
+    await node.stop();
+    expect(storedName('n2')).to.equal(NAME);
+    install(NAME);
+    await node.start({ flags });
+  });
+
+  it('refuses in --check a backup for a directory that holds a node, as a start does', async () => {
+    install(NAME);
+    await start(1);
+    const file = join(directory, 'backup');
+    expect(run(CLI_PROGRAM, 'backup', file)).to.include({ status: 0 });
+    const { status, output } = run(NODE_PROGRAM, '--check', '--from', file);
+    expect(output).to.include('already holds a node');
+    expect(status).not.to.equal(0);
+    expect(run(NODE_PROGRAM, '--check', '--from', file, '--data', join(directory, 'new'))).to.include({ status: 0 });
+  });
+
+  it('reports the removal of a user', async () => {
+    install(NAME);
+    await start(1);
+    issueSecret('write', 'all');
+    expect(run(CLI_PROGRAM, 'user', 'app', 'remove', '--yes').output).to.include('removed user app');
+  });
+
   it('changes the name by the steps of the manual', async () => {
     install(NAME);
     await start(2);
@@ -180,12 +214,23 @@ describe('the name in the certificates of a cluster', () => {
       await node.start({ flags: [...node.plan.flags, '--tls-name', OTHER] });
       await waitForName(node.id, OTHER);
       await expectAccess(oldSecret);
-      expect(run(CLI_PROGRAM, 'doctor').output.includes('expect different names')).to.equal(node.id === 'n1');
+      const { output } = run(CLI_PROGRAM, 'doctor');
+      expect(/expect different names.*"Changing\s+the\s+name"/s.test(output)).to.equal(node.id === 'n1');
     }
+    const oldClient = await cluster.client({ secret: oldSecret });
+    const warning = `app still connect with a secret for another name than ${OTHER}`;
+    const runDoctor = () => run(CLI_PROGRAM, 'doctor').output.replace(/\s+/g, ' ');
+    expect(runDoctor()).to.include(warning);
+    await oldClient.close();
     const newSecret = issueSecret('secret');
+    await cluster.client({ secret: newSecret });
+    expect(runDoctor()).not.to.include(warning);
     expect(newSecret).to.include(`@${OTHER}/`);
     install(OTHER);
     await reload('certificate renewed');
+    const file = join(directory, 'old.secret');
+    writeFileSync(file, oldSecret, { mode: 0o600 });
+    expect(run(CLI_PROGRAM, 'nodes', '--secret-file', file, '--timeout', '1s').output).to.include('a new secret');
     expect(run(CLI_PROGRAM, 'user', 'app', 'forget').status).to.equal(0);
     await expectAccess(newSecret);
   });
@@ -197,6 +242,13 @@ describe('the name in the certificates of a cluster', () => {
     const files = issuer.issueNodeCertificate(NAME);
     writePemFiles(pemPathsIn(directory), { ...files, cert: files.cert + issuer.ca, ca: authority.ca });
     expect(await reload('certificate renewed')).to.include({ expiring_ca: 'CN=Issuing' });
+    const node = cluster.node('n1');
+    const listWarnings = () => node.log().filter(({ msg }) => msg === 'certificate expires soon');
+    await until('n1 warns at the reload', () => listWarnings().length === 1);
+    await node.stop();
+    await cluster.start();
+    await until('n1 warns at the start', () => listWarnings().length === 2);
+    for (const line of listWarnings()) expect(line).to.include({ level: 40, expiring_ca: 'CN=Issuing' });
     expect(run(NODE_PROGRAM, '--check').output).to.include('the CA certificate "CN=Issuing" expires on');
     for (const command of ['health', 'doctor'])
       expect(run(CLI_PROGRAM, command).output).to.include('the CA certificate "CN=Issuing" of n1 expires on');

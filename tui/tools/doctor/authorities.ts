@@ -26,18 +26,29 @@ export function buildAuthorityReport(status: AuthorityStatus, place = DEFAULT_PL
   const { findings, notes } =
     status.nextCaId === null ? checkCasOutsideRotation(status, place) : checkRotation(status, status.nextCaId, place);
   return {
-    findings: [...reloadFindings, ...checkTlsNames(status), ...checkLockouts(status, place), ...findings],
+    findings: [...reloadFindings, ...checkTlsNames(status, place), ...checkLockouts(status, place), ...findings],
     notes,
   };
 }
 
 /** Nodes that expect different names work only while every certificate has all of those names. */
-function checkTlsNames({ nodes }: AuthorityStatus): DoctorFinding[] {
+function checkTlsNames({ nodes }: AuthorityStatus, place: CommandPlace): DoctorFinding[] {
   const reporting = nodes.filter(({ tls_name }) => tls_name !== undefined);
-  if (new Set(reporting.map(({ tls_name }) => tls_name?.toLowerCase())).size < 2) return [];
+  if (new Set(reporting.map(({ tls_name }) => tls_name?.toLowerCase())).size < 2)
+    return checkClientNames(reporting, place);
   const names = joinNames(reporting.map(({ id, tls_name }) => `${id} expects ${tls_name}`));
-  const remedy = 'set `tls_name` on all nodes to the name after the @ in your secrets, and restart them one by one';
+  const remedy =
+    'set the same `tls_name` on all nodes, and restart them one by one: the new name if you are following "Changing the name" in the manual, and otherwise the name after the @ in your secrets';
   return [warningFinding(`nodes expect different names in certificates: ${names}`, remedy)];
+}
+
+/** A secret with another name works only while the certificates have that name too. */
+function checkClientNames(nodes: AuthorityStatus['nodes'], place: CommandPlace): DoctorFinding[] {
+  const users = [...new Set(nodes.flatMap(({ other_name_users = [] }) => other_name_users))];
+  if (users.length === 0) return [];
+  const problem = `clients of ${joinNames(users)} still connect with a secret for another name than ${nodes[0]?.tls_name}, so a certificate with only that name would lock them out`;
+  const remedy = advice`run ${suggestInShell('user NAME secret')} for each user, and restart their clients with the new secret`;
+  return [warningFinding(problem, place.render(remedy))];
 }
 
 function checkLockouts({ nodes, users }: AuthorityStatus, place: CommandPlace): DoctorFinding[] {

@@ -1,6 +1,7 @@
 /** Advice from `doctor` about the node on this machine, based on the state of its process and data. Pure. */
 
-import type { ErrorDetails } from '../../../protocol/errors.js';
+import { ConcordError, type ErrorDetails } from '../../../protocol/errors.js';
+import { isForeignSecret } from '../../../protocol/wire/failure-cause.js';
 import type { OwnNode } from '../../config/own-node.js';
 import type { ClusterStatus } from '../../health/cluster-status.js';
 import { CERT_RENEWAL_ADVICE } from '../../health/problems.js';
@@ -36,6 +37,8 @@ export function unreachableFinding(
   own: OwnNodeProcess | null,
   details: ErrorDetails = {},
 ): DoctorFinding {
+  if (isForeignSecret({ certificate: details['certificate'] }))
+    return errorFinding(message, new ConcordError('UNREACHABLE', message, { details }).hint);
   if (details['certificate'] !== undefined)
     return errorFinding(
       message,

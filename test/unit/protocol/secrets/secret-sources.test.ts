@@ -44,6 +44,7 @@ describe('parsing a secret', () => {
       [SECRET.slice(0, -3), '40 characters after the slash'],
       [`10.0.0.1:7101/${SECRET}`, 'an invitation'],
       [`${SECRET}\n${generateSecret('bob', CLUSTER_IDENTITY).text}`, 'different users'],
+      [`${SECRET}\n${SECRET.replace('@concord/', '@renamed/')}`, 'different cluster names'],
       [`secret ${SECRET}`, 'other text'],
       [Buffer.alloc(70_000), 'larger than 64 KiB'],
       [{ secret: SECRET }, 'got object'],

@@ -151,9 +151,10 @@ describe('certificate file validation', () => {
   });
 
   describe('certificate reload', () => {
-    const startReloader = () => {
+    const startReloader = (files = validFiles) => {
       const events: string[] = [];
-      const reloader = new CertificateReloader(writeFiles(validFiles), new TlsNetwork(parseCredentials(validFiles)), {
+      const reloader = new CertificateReloader(writeFiles(files), new TlsNetwork(parseCredentials(files)), {
+        onExpiring: (_, hasExpired) => events.push(hasExpired ? 'expired' : 'expires soon'),
         onChanged: () => events.push('changed'),
         onInvalid: ({ message }) => events.push(message),
         onNameNotStored: ({ message }) => events.push(message),
@@ -170,6 +171,14 @@ describe('certificate file validation', () => {
       writeFiles(validFiles);
       await reloader.reload();
       expect(reloader.rejectionReason).to.equal(null);
+    });
+
+    it('reports once that the certificate in use expires soon, and once that it has expired', async () => {
+      const { reloader, events } = startReloader(root.issueNodeCertificate(TLS_NAME, { notAfter_days: 2000 / DAY_MS }));
+      await reloader.reload();
+      await until('the certificate has expired', () => reloader.rejectionReason !== null);
+      await reloader.reload();
+      expect(events).to.deep.equal(['expires soon', 'expired']);
     });
 
     it('loads a not-yet-valid certificate automatically once it becomes valid', async () => {

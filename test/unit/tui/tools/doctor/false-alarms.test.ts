@@ -152,6 +152,21 @@ describe('advice from `concord doctor`', () => {
     expect(unreachableFinding('no answer', { ...own, hasSystemd: true }).mend).to.contain('systemctl');
   });
 
+  it('mentions differing names if a peer handshake fails', () => {
+    expect(findingsText(clusterStatusWithout(['n3'], 'certificate'))).to.contain('Changing the name');
+  });
+
+  for (const [certificate, step] of [
+    ['foreign_name', 'a new secret'],
+    ['foreign_ca', 'a new secret'],
+    ['invalid', 'renew'],
+  ] as const)
+    it(`advises "${step}" in doctor and in the error's hint if the client rejects a certificate as ${certificate}`, () => {
+      const details = { certificate };
+      expect(new ConcordError('UNREACHABLE', 'no answer', { details }).hint).to.contain(step);
+      expect(unreachableFinding('no answer', null, details).mend).to.contain(step);
+    });
+
   it('does not advise recovery if certificate errors caused the loss of quorum', () => {
     expect(findingsText(clusterStatusWithout(['n2', 'n3'], 'certificate'))).not.to.contain('recover');
   });
