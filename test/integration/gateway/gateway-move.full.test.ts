@@ -63,7 +63,7 @@ describe('a secured cluster whose members change', () => {
     }
   });
 
-  it('names the addresses that do not respond, and logs each change of readiness once', async () => {
+  it('names the addresses that do not respond only in its log, once for each change of readiness', async () => {
     await using secured = await CertifiedCluster.make({ nodes: 1 });
     const { cluster } = secured;
     const [configured = ''] = cluster.addresses;
@@ -73,11 +73,12 @@ describe('a secured cluster whose members change', () => {
       await cluster.stop('n1');
       const { hint } = await gateway.json('GET /health/ready');
       expect(hint)
-        .to.include(configured)
-        .and.to.match(/restart the gateway.*--connect/);
+        .to.match(/restart the gateway.*--connect/)
+        .and.not.to.include(configured);
       await cluster.start('n1');
       await until('the gateway is ready', async () => (await gateway.call('GET /health/ready')).status === 200);
       await until('the gateway logs its readiness', () => gateway.stderr.includes('is ready again'));
+      expect(gateway.stderr).to.include(configured);
       expect(gateway.stderr.match(/is (not )?ready/g)).to.deep.equal(['is not ready', 'is ready']);
     } finally {
       await gateway.stop();

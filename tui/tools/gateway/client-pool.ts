@@ -92,8 +92,7 @@ export class ClientPool {
   #adviseOnOutage(code: ErrorCode): string {
     const isConnected = [...this.#clientByHash.values()].some(({ cluster }) => cluster.connectedAddresses.length > 0);
     if (isConnected || code !== 'UNREACHABLE') return 'Run `concord doctor`.';
-    const addresses = this.#currentOptions().nodes.join(', ');
-    return `No node responds at ${addresses}. If the nodes were replaced, restart the gateway with their current addresses in --connect. Otherwise, run \`concord doctor\`.`;
+    return 'No node responds. If the nodes were replaced, restart the gateway with their current addresses in --connect. Otherwise, run `concord doctor`.';
   }
 
   async #checkCluster(): Promise<unknown> {
@@ -114,7 +113,7 @@ export class ClientPool {
    * The cluster can have left the configured addresses, and only a client that has logged in learns of new members.
    * Addresses that work are used alone, because a dead one delays the refusal of a wrong secret until the timeout.
    */
-  #currentOptions(): PoolOptions {
+  #currentOptions(): ConnectOptions {
     const clients = [...this.#clientByHash.values()].map(({ cluster }) => cluster);
     const working = clients.flatMap((cluster) => cluster.connectedAddresses);
     const known = () => [...this.#options.nodes, ...this.#lastMembers, ...clients.flatMap(listMemberAddresses)];
