@@ -32,16 +32,21 @@ describe('a user whose permission `read all` changes', () => {
     const listeners = new Set<() => void>();
     const timers: (() => void)[] = [];
     let pollCount = 0;
-    const store = {
+    const store = stub<ScreenStore>({
       get: () => screen.state,
       dispatch: () => pollCount++,
       subscribe(listener: () => void) {
         listeners.add(listener);
         return () => listeners.delete(listener);
       },
-    } as unknown as ScreenStore;
-    const clock = { after: (_: number, run: () => void) => void timers.push(run) } as unknown as ScreenClock;
-    const stop = pollQueues(async () => ({ groups: [] }) as unknown as Cluster, store, clock);
+    });
+    const clock = stub<ScreenClock>({
+      after(_, run) {
+        timers.push(run);
+        return { cancel() {} };
+      },
+    });
+    const stop = pollQueues(async () => stub<Cluster>({ groups: [] }), store, clock);
     const countPollsAfter = async (...events: Parameters<typeof screen.observe>) => {
       pollCount = 0;
       screen.observe(...events);
