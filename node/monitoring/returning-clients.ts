@@ -57,13 +57,18 @@ export class ReturningClients {
     }
     const { returned, missing } = this.#countClients(this.#sessions);
     if (returned > this.#returnedCount) [this.#returnedCount, this.#progressAt] = [returned, now];
-    if (missing > 0 && now - this.#progressAt < CLIENT_QUIET_MS) return missing;
-    this.#finish();
-    return 0;
+    if (missing === 0 || now - this.#progressAt >= CLIENT_QUIET_MS) {
+      this.#finish();
+      return 0;
+    }
+    // Only the quorum probe of a node with `http` advances the wait regularly.
+    this.#sources.network.members.gossip.setAwaitsClients(Boolean(this.#sources.options.http));
+    return missing;
   }
 
   #finish(): null {
     this.#sessions = null;
+    this.#sources.network.members.gossip.setAwaitsClients(false);
     this.#endsAt = Number.NEGATIVE_INFINITY;
     return null;
   }

@@ -60,6 +60,7 @@ export class Gossip {
   #isLowOnSpace = false;
   #isBehind = true;
   #isStarting = true;
+  #awaitsClients = false;
 
   constructor(
     env: Environment,
@@ -180,8 +181,15 @@ export class Gossip {
     this.#sendBehind(peer);
   }
 
+  /** While set, peers give this node no leadership, because clients could reach it only through relays. */
+  setAwaitsClients(awaitsClients: boolean): void {
+    if (awaitsClients === this.#awaitsClients) return;
+    this.#awaitsClients = awaitsClients;
+    for (const peer of this.#peers.connected()) this.#sendBehind(peer);
+  }
+
   #sendBehind(peer: string): void {
-    this.#send(peer, { kind: 'behind', is: this.#isBehind || this.#declinedPeers.has(peer) });
+    this.#send(peer, { kind: 'behind', is: this.#isBehind || this.#awaitsClients || this.#declinedPeers.has(peer) });
   }
 
   /** Returns how long a healthy link to the member can be idle, in ms. */
@@ -201,7 +209,7 @@ export class Gossip {
     if (this.#keyPressure > 0) this.#send(peer, { kind: 'key_pressure', level: this.#keyPressure });
     if (this.#evictionBudget !== undefined) this.#send(peer, this.#evictionBudget);
     if (this.#sentLatency !== EMPTY_REPORT) this.#send(peer, encodeLatencyReport(this.#sentLatency));
-    if (this.#isBehind) this.#send(peer, { kind: 'behind', is: true });
+    if (this.#isBehind || this.#awaitsClients) this.#send(peer, { kind: 'behind', is: true });
     // The clock request precedes all Raft messages, so a member that votes for this node has reported its clock.
     if (this.#features.supports(peer, MESSAGE_VERSIONS.clock_ask)) this.#clocks.onLinkUp(peer);
     const others = this.#peers.connected().filter((id) => id !== peer);

@@ -423,7 +423,11 @@ export class Node {
     const { clocks, gossip } = network.members;
     if (this.groups.newReplicas.isAnyReplaying() || describeDiskProblem(this.#subsystems) !== null)
       gossip.setBehind(true);
-    else if (gossip.isBehind && this.#describeLag() === null) gossip.setBehind(false);
+    else if (gossip.isBehind && this.#describeLag() === null) {
+      gossip.setBehind(false);
+      // The wait for clients must begin before the peers return this node's leaderships.
+      if (this.#subsystems.options.http) this.#subsystems.returningClients.countAwaited();
+    }
     admin.checkTransfers(now);
     this.#maintainedChangeCount = this.groups.changeCount;
     const integrityDeadline = this.integrity.onIterationEnd(now);

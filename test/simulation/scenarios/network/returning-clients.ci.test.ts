@@ -61,6 +61,19 @@ describe('readiness after a restart under a fleet of clients', () => {
       expect(fleet.lostLocks).to.equal(0);
     });
 
+  it('gets its leaderships back only after the wait, so that clients need no relay to reach it', async () => {
+    await start(100, { shards: 8 });
+    const countLed = () => cluster.node('n3').state().leads;
+    expect(countLed()).to.be.above(0);
+    cluster.kill('n3');
+    await cluster.advance(3000);
+    cluster.network.throttleAccepts('n3', 200);
+    cluster.start('n3');
+    await cluster.until(() => isWaiting('n3'), STEP_TIMEOUT_MS);
+    for (; isWaiting('n3'); await cluster.advance(500)) expect(countLed()).to.equal(0);
+    await cluster.until(() => countLed() > 0, STEP_TIMEOUT_MS);
+  });
+
   for (const fault of ['kill', 'cutPower'] as const)
     it(`waits for clients whose redial pause has grown during two minutes after \`${fault}\``, async () => {
       await start();
