@@ -169,7 +169,10 @@ export type NodeEvent =
       readonly address: string;
     }
   | {
-      /** The client has no connection to the node, or the node refuses to report its state to this user. */
+      /**
+       * The client has no connection to the node, or the node refuses to report its state to this user. The event is
+       * repeated if `forbidden` or `refused` changes.
+       */
       readonly kind: 'down';
       /** The id of the node. */
       readonly node: string;

@@ -3,7 +3,7 @@
  * and does not disturb those that are still permitted.
  */
 import { expect } from 'chai';
-import type { Cluster, Task } from '../../../../protocol/client/types.js';
+import type { Cluster, NodeEvent, Task } from '../../../../protocol/client/types.js';
 import type { ConcordError } from '../../../../protocol/errors.js';
 import { OPERATIONS } from '../../../../protocol/schema/operations.js';
 import { RESOURCE_KINDS } from '../../../../protocol/schema/primitives/permissions.js';
@@ -220,15 +220,19 @@ describe('revocation of a user, permission or secret', () => {
     ['secret', () => fixture.grant('ann', ALL_PERMISSIONS, secretOf('ann', 'y'))],
   ] as const)
     it(`ends status subscriptions and reports each node as down if the ${kind} is revoked`, async () => {
-      const events: string[] = [];
-      ann.observe((item) => events.push(JSON.stringify(item)));
+      const events: NodeEvent[] = [];
+      ann.observe((item) => events.push(item));
       await cluster.advance(200);
       await change();
       await cluster.advance(1000);
-      expect(events.filter((item) => item.includes('"kind":"down"'))).to.have.length(3);
+      const cause = kind === 'permission' ? 'forbidden' : 'refused';
+      for (const node of cluster.ids)
+        expect(events.findLast((item) => item.node === node)).to.include({ kind: 'down', [cause]: true });
+      const count = events.length;
       await cluster.result(fixture.other.queue('private').enqueue(1));
       await cluster.advance(500);
-      expect(events.join()).not.to.contain('private');
+      expect(events).to.have.length(count);
+      expect(JSON.stringify(events)).not.to.contain('private');
     });
 
   it('aborts the signals of all locks and permits of a removed user', async () => {
