@@ -283,8 +283,8 @@ describe('the browser in a pseudo-terminal', function () {
     const findOwnership = async (key: string) => ((await cluster.read('line.find', [], { key })).value as number[])[1];
     await openTerminal(80, 24);
     expect(terminal.text())
-      .to.contain('read city')
-      .and.not.match(/@n2|kill leader/);
+      .to.contain('list the queues')
+      .and.not.match(/write city|kill leader/);
     await press(F4, /Esc close/);
     await press(BROWSE, new RegExp(`▸ deploy +exclusive +${lock.token} +1 +0`));
     await press(ENTER, /shop +\d+ +exclusive .*release 7/);
