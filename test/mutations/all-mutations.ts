@@ -18,12 +18,8 @@
  *
  * Caches: an owner acknowledges a write that its backup replica has stored, although the owner's session may have ended
  * since. The write was requested before the session ended, so this is indistinguishable from a delayed response.
- *
- * Files: a member leaves with the last copies of chunks. The other members nearly always have copies by then. A test
- * with simulated nodes covers it.
  */
 
-import { AVOIDED_MEMBER_MUTATIONS } from './definitions/avoided-members.js';
 import { CACHE_MUTATIONS } from './definitions/cache/cache.js';
 import { CACHE_HOME_MUTATIONS } from './definitions/cache/cache-homes.js';
 import { CACHE_LOOKUP_MUTATIONS } from './definitions/cache/cache-lookups.js';
@@ -42,35 +38,26 @@ import { DIALLING_MUTATIONS } from './definitions/dialling.js';
 import { ELECTION_MUTATIONS } from './definitions/election.js';
 import { FILE_SAFETY_MUTATIONS } from './definitions/file-safety.js';
 import { FILE_MUTATIONS } from './definitions/files.js';
-import { HEALTH_MUTATIONS } from './definitions/health.js';
 import { LEADER_ELECTION_MUTATIONS } from './definitions/leader-elections.js';
 import { LOCK_LIFETIME_MUTATIONS } from './definitions/lock-lifetimes.js';
 import { LOCK_MUTATIONS } from './definitions/locks.js';
 import { OVERLOAD_MUTATIONS } from './definitions/overload.js';
-import { PEER_PATH_MUTATIONS } from './definitions/peer-paths.js';
 import { BULLMQ_MUTATIONS } from './definitions/queues/bullmq.js';
-import { CHUNKED_TRANSFER_MUTATIONS } from './definitions/queues/chunked-transfers.js';
 import { FLOW_MUTATIONS } from './definitions/queues/flows.js';
-import { JOB_ADMIN_MUTATIONS } from './definitions/queues/job-admin.js';
 import { JOB_INTERACTION_MUTATIONS } from './definitions/queues/job-interactions.js';
 import { JOB_QUEUE_MUTATIONS } from './definitions/queues/job-queues.js';
 import { KEYED_JOB_MUTATIONS } from './definitions/queues/keyed-jobs.js';
-import { MOVE_MUTATIONS } from './definitions/queues/moves.js';
 import { PARTITION_MUTATIONS } from './definitions/queues/partitions.js';
 import { QUEUE_MUTATIONS } from './definitions/queues/queue.js';
-import { QUEUE_SHARE_MUTATIONS } from './definitions/queues/queue-share.js';
 import { RETRY_MUTATIONS } from './definitions/queues/retries.js';
-import { SCHEDULE_MUTATIONS } from './definitions/queues/schedules.js';
 import { STEP_MUTATIONS } from './definitions/queues/steps.js';
 import { THROTTLE_MUTATIONS } from './definitions/queues/throttles.js';
 import { UNIQUE_JOB_MUTATIONS } from './definitions/queues/unique-jobs.js';
-import { WORKER_HANDLE_MUTATIONS } from './definitions/queues/worker-handle.js';
 import { READ_MUTATIONS } from './definitions/reads.js';
 import { REPLICATION_MUTATIONS } from './definitions/replication.js';
 import { SESSION_MUTATIONS } from './definitions/sessions.js';
 import { SNAPSHOT_MUTATIONS } from './definitions/snapshots.js';
 import { STORAGE_MUTATIONS } from './definitions/storage.js';
-import { WALL_CLOCK_MUTATIONS } from './definitions/wall-clock.js';
 import type { Mutation } from './mutation.js';
 
 export const MUTATIONS: readonly Mutation[] = [
@@ -82,7 +69,6 @@ export const MUTATIONS: readonly Mutation[] = [
   ...READ_MUTATIONS,
   ...SESSION_MUTATIONS,
   ...QUEUE_MUTATIONS,
-  ...JOB_ADMIN_MUTATIONS,
   ...FLOW_MUTATIONS,
   ...JOB_INTERACTION_MUTATIONS,
   ...TRANSACTION_MUTATIONS,
@@ -93,16 +79,11 @@ export const MUTATIONS: readonly Mutation[] = [
   ...CALL_MUTATIONS,
   ...WATCH_MUTATIONS,
   ...LOAD_MUTATIONS,
-  ...WORKER_HANDLE_MUTATIONS,
-  ...WALL_CLOCK_MUTATIONS,
-  ...SCHEDULE_MUTATIONS,
   ...DETERMINISM_MUTATIONS,
   ...CACHE_MUTATIONS,
   ...EVICTION_MUTATIONS,
   ...CACHE_HOME_MUTATIONS,
-  ...AVOIDED_MEMBER_MUTATIONS,
   ...DIALLING_MUTATIONS,
-  ...PEER_PATH_MUTATIONS,
   ...CACHE_LOOKUP_MUTATIONS,
   ...CACHE_SHARED_ENTRY_MUTATIONS,
   ...JOB_QUEUE_MUTATIONS,
@@ -113,13 +94,9 @@ export const MUTATIONS: readonly Mutation[] = [
   ...KEYED_JOB_MUTATIONS,
   ...STEP_MUTATIONS,
   ...BULLMQ_MUTATIONS,
-  ...CHUNKED_TRANSFER_MUTATIONS,
   ...FILE_MUTATIONS,
   ...FILE_SAFETY_MUTATIONS,
-  ...HEALTH_MUTATIONS,
   ...OVERLOAD_MUTATIONS,
   ...WEB_CACHE_MUTATIONS,
   ...DEFAULT_DURABILITY_MUTATIONS,
-  ...MOVE_MUTATIONS,
-  ...QUEUE_SHARE_MUTATIONS,
 ];

@@ -168,7 +168,7 @@ export const SUITES: readonly Suite[] = [
     args: ['--seeds', '100', '--first', NEW_SEED],
     minutes: 300,
   },
-  { name: 'mutations', command: 'node dist/test/mutations/main.js', needs: [redis], minutes: 180 },
+  { name: 'mutations', command: 'node dist/test/mutations/main.js', minutes: 180 },
   // The scenarios read the nodes' memory use from /proc.
   ...Object.entries(SOAK_MINUTES).map(([name, minutes]) => ({
     name: `soak:${name}`,

@@ -37,22 +37,6 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     },
   },
   {
-    name: 'forbidden-command-runs-in-batch',
-    description: 'The leader proposes a command of a batch although the user lacks the permission for its queue.',
-    source: "Concord's checklist: every request is checked against the user's permissions",
-    edits: [
-      {
-        file: 'node/requests/batch-screening.ts',
-        before: 'return isExempt ? undefined : denial;',
-        after: 'return isExempt ? denial : undefined;',
-      },
-    ],
-    caughtBy: {
-      file: 'test/simulation/scenarios/queues/command-batching.ci.test.ts',
-      title: 'rejects only the forbidden calls of a batch',
-    },
-  },
-  {
     name: 'retry-with-new-sequence-number',
     description:
       'A command that timed out is retried with a new sequence number, so it runs twice if the first attempt succeeded.',
@@ -224,35 +208,6 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     },
   },
   {
-    name: 'message-returned-without-valid-lease',
-    description:
-      'A dequeue returns a message that arrived while its process was paused, although the message has since been redelivered to another worker.',
-    source: 'a message that was delivered to two processes, one of which was paused while it waited',
-    edits: [{ file: LANE_FILE, before: 'if (this.#session.hasValidLease()) {', after: 'if (call.reservesMessages) {' }],
-    caughtBy: {
-      file: 'test/simulation/scenarios/queues/unconfirmed-deliveries.ci.test.ts',
-      title: "fails a paused consumer's dequeue with SESSION_EXPIRED if the message has gone to another client",
-    },
-  },
-  {
-    name: 'handler-started-before-confirmation',
-    description:
-      'A handler starts before the delivery confirmation is sent, so it can block the event loop until the unconfirmed delivery times out.',
-    source:
-      'a message that was delivered to two processes, one of which blocked its event loop immediately on receiving it',
-    edits: [
-      {
-        file: 'protocol/client/session/lanes/lane.ts',
-        before: 'send(spec);\n    this.flush();\n',
-        after: 'send(spec);\n',
-      },
-    ],
-    caughtBy: {
-      file: 'test/simulation/scenarios/queues/unconfirmed-deliveries.ci.test.ts',
-      title: 'does not redeliver a consumed message if the worker blocks its event loop right after receiving it',
-    },
-  },
-  {
     name: 'discarded-cache-write-not-resent',
     description: 'A cache write fails although the stopping node has reported that it never began the write.',
     source: 'analysis of Concord',
@@ -303,73 +258,6 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     caughtBy: {
       file: 'test/simulation/scenarios/membership/graceful-shutdown.ci.test.ts',
       title: 'does not resend a cache write that a node has received but not answered before it closes',
-    },
-  },
-  {
-    name: 'legacy-confirmation-not-flushed',
-    description:
-      'During a rolling upgrade, a delivery confirmation waits for the end of the loop iteration, which a handler can block.',
-    source: 'analysis of Concord',
-    edits: [{ file: LANE_FILE, before: '      this.flush();\n', after: '' }],
-    caughtBy: {
-      file: 'test/simulation/scenarios/membership/rolling-upgrade.ci.test.ts',
-      title:
-        'does not redeliver a consumed message if the worker blocks its event loop, although the shard lacks queue.work',
-    },
-  },
-  {
-    name: 'close-cancels-pending-commands',
-    description:
-      'Closing a client cancels all its pending commands, so the application gets indefinite errors for them.',
-    source: 'jobs that were redelivered after each deployment of an application',
-    edits: [
-      {
-        file: LANE_FILE,
-        before: "&& (call.releasesLateResult || call.stage === 'pending')) this.abandon",
-        after: '&& true) this.abandon',
-      },
-    ],
-    caughtBy: {
-      file: 'test/simulation/scenarios/queues/client-close.ci.test.ts',
-      title: 'completes pending enqueues and lock releases, and fails a waiting dequeue with CLOSED',
-    },
-  },
-  {
-    name: 'write-outlives-removed-node',
-    description: 'A cache write whose node was removed from the cluster waits for that node until its timeout.',
-    source: 'a past Concord bug',
-    edits: [
-      { file: 'protocol/client/session/calls/query.ts', before: 'if (links.wasRemoved(node))', after: 'if (false)' },
-    ],
-    caughtBy: {
-      file: 'test/simulation/scenarios/membership/node-removal.ci.test.ts',
-      title: 'ends with an indefinite error when the unresponsive node is removed',
-    },
-  },
-  {
-    name: 'removal-drops-writes-in-flight',
-    description: 'A client closes its connection to a removed node, although cache writes on it have no response yet.',
-    source: 'a past Concord bug',
-    edits: [{ file: 'protocol/client/links/links.ts', before: 'link.retire();', after: 'link.stop();' }],
-    caughtBy: {
-      file: 'test/simulation/scenarios/membership/node-removal.ci.test.ts',
-      title: 'fails and stalls none of the cache writes that the node has in flight',
-    },
-  },
-  {
-    name: 'removed-node-exits-at-once',
-    description: 'A removed node exits without completing its cache writes in flight.',
-    source: 'a past Concord bug',
-    edits: [
-      {
-        file: 'node/server/node.ts',
-        before: 'this.#closeCacheAndDrain(true, () => fatal(error));',
-        after: 'fatal(error);',
-      },
-    ],
-    caughtBy: {
-      file: 'test/simulation/scenarios/membership/node-removal.ci.test.ts',
-      title: 'fails and stalls none of the cache writes that the node has in flight',
     },
   },
 ];

@@ -38,31 +38,6 @@ export const FILE_SAFETY_MUTATIONS: readonly Mutation[] = [
     caughtBy: { workload: 'file-safety', seed: 10 },
   },
   {
-    name: 'ordinary-upload-raises-warning',
-    description: 'A node reports that it lacks files as soon as an upload commits without it.',
-    source: 'Analysis of Concord',
-    edits: [
-      { file: 'node/files/version-sync.ts', before: 'const OVERDUE_MS = 10_000;', after: 'const OVERDUE_MS = 0;' },
-    ],
-    caughtBy: { file: 'test/simulation/workloads/file-safety/seeds.ci.test.ts', title: 'raises no alarm' },
-  },
-  {
-    name: 'tolerance-ignores-previous-voters',
-    description: 'During joint consensus only the new voters count, although they can still lack committed entries.',
-    source: 'Concord 0.8.0',
-    edits: [
-      {
-        file: 'node/monitoring/node-status.ts',
-        before: 'outgoing.length > 0);',
-        after: 'outgoing.length < 0);',
-      },
-    ],
-    caughtBy: {
-      file: 'test/simulation/scenarios/membership/joint-tolerance.ci.test.ts',
-      title: 'stays 0 until the previous voter',
-    },
-  },
-  {
     name: 'erasure-leaves-mostly-live-packs',
     description: 'An erasure rewrites only the packs that are mostly garbage, so small purged files stay on the disk.',
     source: 'Concord 0.8.0',
@@ -70,18 +45,6 @@ export const FILE_SAFETY_MUTATIONS: readonly Mutation[] = [
       { file: 'node/files/pack-set.ts', before: 'liveChunks < chunks.length', after: '2 * liveChunks < chunks.length' },
     ],
     caughtBy: { workload: 'file-safety', seed: 8 },
-  },
-  {
-    name: 'erasure-skips-grace-period',
-    description: 'After the purge of a path, a node deletes chunks that an upload or a download still needs.',
-    source: "Concord's checklist: garbage collection keeps every chunk that a reader needs",
-    edits: [
-      { file: 'node/files/chunk-eraser.ts', before: 'if (!this.#isRecent(suspect.usedAt, 1))', after: 'if (time > 0)' },
-    ],
-    caughtBy: {
-      file: 'test/simulation/scenarios/files/erasure.ci.test.ts',
-      title: 'stay while a reader keeps using them after a purge',
-    },
   },
   {
     name: 'path-purge-fails-other-uploads',

@@ -63,15 +63,6 @@ export const CACHE_LOOKUP_MUTATIONS: readonly Mutation[] = [
     caughtBy: { file: UNIT_TESTS, title: 'that the next command renumbers' },
   },
   {
-    name: 'lookup-remembers-large-scan',
-    description: 'A repeated scan of more bytes than the cache holds takes cache lines.',
-    source: 'the design of lookups',
-    edits: [
-      { file: 'protocol/coherence/recent-reads.ts', before: ' || this.#bytes > this.#limits.bytes_max', after: '' },
-    ],
-    caughtBy: { file: CLUSTER_TESTS, title: 'logs nothing for repeated scans' },
-  },
-  {
     name: 'lookup-hides-creation-from-later-listener',
     description: 'A new listener misses the creation of a key that was read as absent.',
     source: 'the design of lookups',

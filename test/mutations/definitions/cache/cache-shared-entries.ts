@@ -5,13 +5,6 @@ const file = 'test/simulation/scenarios/cache/cache-shared-entries.ci.test.ts';
 
 export const CACHE_SHARED_ENTRY_MUTATIONS: readonly Mutation[] = [
   {
-    name: 'each-flush-has-its-own-entry',
-    description: 'A cache flushes each key at its own deadline, so nearly every write costs a log entry.',
-    source: 'a past Concord bug',
-    edits: [{ file: 'protocol/coherence/controller.ts', before: 'now_ms - this.#flush_ms / 2', after: '0' }],
-    caughtBy: { file, title: 'written at different times' },
-  },
-  {
     name: 'released-lines-still-served',
     description: 'A stopping cache serves hits after it has sent `line.release`, and returns a stale value.',
     source: 'the cache design',

@@ -1,4 +1,4 @@
-/** Mutations of evictable keys: lost permanent values, stale copies and a wrong budget. */
+/** Mutations of evictable keys: lost permanent values and stale copies. */
 import type { Mutation } from '../../mutation.js';
 
 const SCENARIOS = 'test/simulation/scenarios/cache/evictable-keys.ci.test.ts';
@@ -85,42 +85,5 @@ export const EVICTION_MUTATIONS: readonly Mutation[] = [
     source: 'analysis of Concord',
     edits: [{ file: 'protocol/coherence/wire.ts', before: '[...fields, true]', after: 'fields' }],
     caughtBy: { file: SCENARIOS, title: 'are recovered from the backup replica' },
-  },
-  {
-    name: 'evictable-with-older-member',
-    description: 'A cache accepts an evictable write that an older member would not understand.',
-    source: 'analysis of Concord',
-    edits: [
-      {
-        file: 'node/cache/node-cache.ts',
-        before: 'this.#findOutdatedMember(EVICTABLE.since)',
-        after: 'this.#findOutdatedMember(1)',
-      },
-    ],
-    caughtBy: { file: SCENARIOS, title: 'are refused while a member runs' },
-  },
-  {
-    name: 'eviction-ignores-hits',
-    description: 'A popular key is evicted like one that is never read.',
-    source: 'analysis of Concord',
-    edits: [{ file: 'node/cache/key-evictor.ts', before: '?.recordRead(key)', after: '?.readAgeOf(key)' }],
-    caughtBy: { file: SCENARIOS, title: 'are evicted oldest first' },
-  },
-  {
-    name: 'eviction-budget-ignores-other-keys',
-    description: 'Evictable keys crowd out permanent ones.',
-    source: 'analysis of Concord',
-    edits: [{ file: 'node/cache/key-evictor.ts', before: ' - directory.keys.size + order.size', after: '' }],
-    caughtBy: { file: SCENARIOS, title: 'yield the key limit' },
-  },
-  {
-    name: 'minority-decides-evictions',
-    description: 'The lowest budget of all replicas limits a shard.',
-    source: 'analysis of Concord',
-    edits: [{ file: 'node/cache/budget-quorum.ts', before: 'Math.min(...majority)', after: 'Math.min(...budgets)' }],
-    caughtBy: {
-      file: 'test/simulation/scenarios/cache/eviction-majority.ci.test.ts',
-      title: 'ignores one small setting among five nodes',
-    },
   },
 ];

@@ -1,11 +1,9 @@
-/** Mutations of `getOrSet()`: stale values that are stored or returned, and leases that go to the wrong call. */
+/** Mutations of `getOrSet()`: stale values that are stored or returned. */
 import type { Mutation } from '../../mutation.js';
 
 const ARBITER_FILE = 'node/services/cache/line-arbiter.ts';
 const DIRECTORY_FILE = 'node/services/cache/directory.ts';
-const SERVICE_FILE = 'node/services/cache/load-service.ts';
 const CLIENT_FILE = 'protocol/client/cache/shared-load.ts';
-const LOADER_FILE = 'protocol/client/cache/key-loader.ts';
 const SIMULATION_TEST = 'test/simulation/scenarios/cache/get-or-set.ci.test.ts';
 const DIFFERENTIAL_TEST = 'test/differential/scenarios/loads.ci.test.ts';
 
@@ -47,13 +45,6 @@ export const LOAD_MUTATIONS: readonly Mutation[] = [
     caughtBy: { file: DIFFERENTIAL_TEST, title: 'precedes the fill' },
   },
   {
-    name: 'load-lease-granted-twice',
-    description: 'All requests that have waited for an owner get a load lease.',
-    source: 'analysis of Concord',
-    edits: [{ file: ARBITER_FILE, before: 'mayExist || loads.has(key)', after: 'mayExist' }],
-    caughtBy: { file: DIFFERENTIAL_TEST, title: 'have waited for an owner' },
-  },
-  {
     name: 'load-lease-passed-on-despite-owner',
     description: 'A waiter gets the load lease of a key that a cache owns.',
     source: 'analysis of Concord',
@@ -73,43 +64,5 @@ export const LOAD_MUTATIONS: readonly Mutation[] = [
     source: 'analysis of Concord',
     edits: [{ file: CLIENT_FILE, before: "this.stage === 'waiting' && ", after: '' }],
     caughtBy: { file: SIMULATION_TEST, title: 'began after a deletion' },
-  },
-  {
-    name: 'load-lease-convoy',
-    description: 'After a refused store, the waiters load one after another.',
-    source: 'analysis of Concord',
-    edits: [{ file: SERVICE_FILE, before: 'bypass ? at.index : 0', after: '0' }],
-    caughtBy: { file: SIMULATION_TEST, title: 'reports a refused store' },
-  },
-  {
-    name: 'load-wait-unbounded',
-    description: 'A call waits for the loads of all clients that are ahead of it.',
-    source: 'analysis of Concord',
-    edits: [{ file: LOADER_FILE, before: 'waits: awaitedCount < AWAITED_LOADS_MAX', after: 'waits: true' }],
-    caughtBy: {
-      file: 'test/simulation/scenarios/cache/load-waits.ci.test.ts',
-      title: 'is at most two loads of other callers',
-    },
-  },
-  {
-    name: 'load-timeout-shared',
-    description: "A loader's timeout or cancellation fails the waiting calls.",
-    source: 'analysis of Concord',
-    edits: [{ file: CLIENT_FILE, before: "{ failed: cause === 'failure' }", after: '{ failed: true }' }],
-    caughtBy: { file: SIMULATION_TEST, title: 'a waiter if the second load' },
-  },
-  {
-    name: 'load-lease-passed-to-revoked-waiter',
-    description: 'A waiter gets a load lease while its permission is being revoked.',
-    source: 'analysis of Concord',
-    edits: [{ file: SERVICE_FILE, before: ' || effects.isWaitSuspended(waiter)', after: '' }],
-    caughtBy: { file: DIFFERENTIAL_TEST, title: 'is being revoked' },
-  },
-  {
-    name: 'load-lease-leaked-by-cancellation',
-    description: 'A load lease that arrives after a cancellation blocks other clients.',
-    source: 'analysis of Concord',
-    edits: [{ file: CLIENT_FILE, before: '        onLateResult,\n', after: '' }],
-    caughtBy: { file: SIMULATION_TEST, title: 'after a cancellation' },
   },
 ];

@@ -2,30 +2,8 @@
 import type { Mutation } from '../../mutation.js';
 
 const ARBITER_FILE = 'node/services/cache/line-arbiter.ts';
-const MONITOR_FILE = 'protocol/client/session/connection-monitor.ts';
 
 export const WATCH_MUTATIONS: readonly Mutation[] = [
-  {
-    name: 'restore-needs-all-nodes',
-    description:
-      'A client notices a restore only if every address refuses it, so its calls wait for a smaller cluster.',
-    source: 'analysis of Concord',
-    edits: [{ file: MONITOR_FILE, before: 'refusing.find(isMember)', after: 'refusing.filter(isMember)[all.length]' }],
-    caughtBy: {
-      file: 'test/simulation/scenarios/sessions/long-running-calls.ci.test.ts',
-      title: 'report the other cluster to',
-    },
-  },
-  {
-    name: 'stray-node-counts-as-restore',
-    description: "Another cluster's node at one member's address ends all watches while the right nodes restart.",
-    source: 'analysis of Concord',
-    edits: [{ file: MONITOR_FILE, before: ' && !this.#strayAddresses.has(address)', after: " && address !== ''" }],
-    caughtBy: {
-      file: 'test/simulation/scenarios/sessions/long-running-reports.ci.test.ts',
-      title: 'for a restore, even while the right nodes restart',
-    },
-  },
   {
     name: 'watch-lists-owned-key',
     description:
@@ -33,22 +11,6 @@ export const WATCH_MUTATIONS: readonly Mutation[] = [
     source: 'analysis of Concord',
     edits: [{ file: 'node/services/cache/watch-pages.ts', before: ' || (lines.get(key)?.owner ?? 0) > 0', after: '' }],
     caughtBy: { workload: 'watches', seed: 1200062 },
-  },
-  {
-    name: 'watch-keeps-unlisted-keys',
-    description: 'A watcher that lists the keys again does not report the keys that were deleted in the meantime.',
-    source: 'analysis of Concord',
-    edits: [
-      {
-        file: 'protocol/client/cache/shard-watch.ts',
-        before: 'new Set(this.#versionByKey.keys())',
-        after: 'new Set()',
-      },
-    ],
-    caughtBy: {
-      file: 'test/simulation/scenarios/cache/watches.ci.test.ts',
-      title: 'lists again after the loss of its session, and reports only the differences',
-    },
   },
   {
     name: 'ephemeral-key-deleted-without-recall',

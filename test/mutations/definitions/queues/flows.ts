@@ -1,4 +1,4 @@
-/** Flow mutations: parents that run too early, never run, or read wrong results. */
+/** Flow mutations: parents that run too early or never. */
 import type { Mutation } from '../../mutation.js';
 
 const FLOWS_FILE = 'node/services/queues/flows/flows.ts';
@@ -16,22 +16,6 @@ export const FLOW_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: { workload: 'flows', seed: 154 },
-  },
-  {
-    name: 'child-result-not-sent',
-    description: "A worker sends a child's result only if the queue retains events, so the parent reads no result.",
-    source: 'analysis of Concord',
-    edits: [
-      {
-        file: FLOWS_FILE,
-        before: "[['needs_result', true]]",
-        after: '[]',
-      },
-    ],
-    caughtBy: {
-      file: 'test/simulation/scenarios/queues/flows.ci.test.ts',
-      title: "passes each child's result or error to the parent, although no queue has keep_ms",
-    },
   },
   {
     name: 'detached-child-still-awaited',

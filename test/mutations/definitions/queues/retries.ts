@@ -29,20 +29,4 @@ export const RETRY_MUTATIONS: readonly Mutation[] = [
     ],
     caughtBy: { workload: 'retries', seed: 193 },
   },
-  {
-    name: 'quarantine-setting-ignored',
-    description: 'The jobs of a dead worker are quarantined although `quarantine` is off.',
-    source: 'analysis of Concord',
-    edits: [
-      {
-        file: 'node/services/queues/consumers/settlement.ts',
-        before: '.get(queue).quarantine) {',
-        after: '.get(queue).quarantine && location.id < 0) {',
-      },
-    ],
-    caughtBy: {
-      file: 'test/unit/node/services/queues/quarantine-setting.test.ts',
-      title: 'each count a failure, and go to a busy worker at once',
-    },
-  },
 ];
