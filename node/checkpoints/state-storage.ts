@@ -1,6 +1,6 @@
 /** Manages a node's stored Raft state: checkpoints, snapshot transfers, repair, and eviction of message bodies. */
 
-import type { Damage, Installed, RepairState } from '../../protocol/schema/node-state.js';
+import type { DataCorruption, InstalledSnapshot, RepairState } from '../../protocol/schema/node-state.js';
 import type { WireMessage } from '../../protocol/wire/messages.js';
 import { RULES_V5, RULES_V7 } from '../engine/rules.js';
 import type { Environment } from '../environment/environment.js';
@@ -86,7 +86,7 @@ export interface StateStorageOptions
 export class StateStorage {
   readonly store: StateStore;
   readonly budgets: StorageBudgets;
-  readonly corruptions: readonly Damage[];
+  readonly corruptions: readonly DataCorruption[];
   readonly reserve: DiskReserve;
   readonly #unfinishedJobs = new UnfinishedJobs();
   readonly checkpoints: Checkpoints;
@@ -97,7 +97,7 @@ export class StateStorage {
   readonly #env: Environment;
   readonly #groups: Groups;
   readonly #host: StateStorageHost;
-  readonly #lastSnapshotByGroup = new Map<GroupId, Installed>();
+  readonly #lastSnapshotByGroup = new Map<GroupId, InstalledSnapshot>();
   readonly #loader: StateLoader;
   readonly #log: WriteAheadLog;
   readonly #stalledFollowers: StalledFollowers;
@@ -296,7 +296,7 @@ export class StateStorage {
   }
 
   /** Returns the group's most recently installed snapshot; null if there was none since the node started. */
-  lastInstalledSnapshot(group: GroupId): Installed | null {
+  lastInstalledSnapshot(group: GroupId): InstalledSnapshot | null {
     return this.#lastSnapshotByGroup.get(group) ?? null;
   }
 

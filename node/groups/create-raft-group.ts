@@ -1,5 +1,5 @@
 /** Creates a Raft group's consensus core from the hard state, log and checkpoint that were recovered from disk. */
-import type { Damage } from '../../protocol/schema/node-state.js';
+import type { DataCorruption } from '../../protocol/schema/node-state.js';
 import type { StateStore } from '../environment/state-store.js';
 import { readConfiguration } from '../raft/configuration.js';
 import { decodeEntryBatch } from '../raft/entry-batch.js';
@@ -30,7 +30,7 @@ export interface RecoveredStorage {
   readonly log: WriteAheadLog;
   readonly recoveredLog: RecoveredGroups<RecoveredEntryBatch>;
   /** The stored data that was found corrupt at startup and was recreated empty. */
-  readonly corruptions: readonly Damage[];
+  readonly corruptions: readonly DataCorruption[];
 }
 
 export interface SharedRaftOptions {

@@ -10,7 +10,7 @@ import type {
   NodeState,
   QueueState,
   ReplicaHistory,
-  SlowState,
+  SlowCommand,
 } from '../../protocol/schema/node-state.js';
 import { OPERATIONS, type ResultOf } from '../../protocol/schema/operations.js';
 import { fromPairs } from '../../protocol/schema/primitives/named-values.js';
@@ -222,7 +222,7 @@ function roundTripField({ members }: NodeNetwork, id: string): Pick<MemberState,
   return round_trip === undefined ? {} : { round_trip };
 }
 
-function slowestCommands(groups: Groups): SlowState[] {
+function slowestCommands(groups: Groups): SlowCommand[] {
   return groups.slowCommands().map(({ session, since_ms, ms, waits, ...rest }) => ({
     ...rest,
     client: groups.sessions.find(session)?.client ?? '',

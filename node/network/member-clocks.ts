@@ -3,7 +3,7 @@
  * sampled periodically. Between samples, and while a link is down, its time is extrapolated with this node's monotonic
  * clock. A slow response only corrects that extrapolation, because its time may be stale.
  */
-import type { WrongClocks } from '../../protocol/schema/node-state.js';
+import type { ClockSkew } from '../../protocol/schema/node-state.js';
 import { quorumTime } from '../raft/quorum.js';
 import type { Configuration } from '../raft/types.js';
 
@@ -108,7 +108,7 @@ export class MemberClocks {
   }
 
   /** Returns the members whose clocks appear wrong to this node, or null if there are none. */
-  findWrongClocks(members: readonly string[]): WrongClocks | null {
+  findWrongClocks(members: readonly string[]): ClockSkew | null {
     const agreed = quorumTime({ voters: members, outgoing: [], learners: [] }, (id) => this.#offsetByMember.get(id));
     const reference = agreed ?? this.#offsetByMember.get(this.#self) ?? this.#host.wall() - this.#host.now();
     const deviations = members.flatMap((id): [string, number][] => {

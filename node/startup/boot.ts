@@ -1,7 +1,7 @@
 /** Boots a node from its data directory: reads its identity, opens its data and constructs the `Node`. */
 import { basename } from 'node:path';
 import { ConcordError } from '../../protocol/errors.js';
-import type { Damage } from '../../protocol/schema/node-state.js';
+import type { DataCorruption } from '../../protocol/schema/node-state.js';
 import { allGroupNames } from '../../protocol/schema/routing.js';
 import type { NodeHandlers, NodeOptions } from '../config/node-options.js';
 import type { Callback, Environment, FileError } from '../environment/environment.js';
@@ -26,7 +26,7 @@ export interface BootOptions extends Omit<NodeOptions, 'identity' | 'initialMemb
   readonly shards: number;
   readonly segment_bytes: number;
   /** Corruption that this process found before it restarted the node. */
-  readonly damaged?: readonly Damage[];
+  readonly damaged?: readonly DataCorruption[];
 }
 
 /** Callbacks for the code that boots a node. `bootNode` persists the identity itself. */
@@ -35,7 +35,7 @@ export interface BootHandlers extends Pick<NodeHandlers, 'event'> {
    * The node cannot continue. If `isCorruptOrRolledBack(error)`, its files are closed and `damaged` names any
    * quarantined data. Booting again then repairs the node, provided it has peers to resync from.
    */
-  fatal(error: Error, damaged: Damage | null): void;
+  fatal(error: Error, damaged: DataCorruption | null): void;
 }
 
 /** Opens the data directory and constructs the node without starting it. Fails if the directory is unusable. */
@@ -130,7 +130,7 @@ function prepareRepair(
   data: string,
   error: Error,
   event: NodeHandlers['event'],
-  done: (damaged: Damage | null) => void,
+  done: (damaged: DataCorruption | null) => void,
 ): void {
   const { path = '' } = error as FileError & { path?: string };
   // A corrupt log needs no action here, because opening the log detects the corruption again.

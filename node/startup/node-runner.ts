@@ -1,5 +1,5 @@
 /** Runs a node, and restarts it in the same process if it finds corrupt data, so that it resyncs automatically. */
-import type { Damage } from '../../protocol/schema/node-state.js';
+import type { DataCorruption } from '../../protocol/schema/node-state.js';
 import type { NodeHandlers } from '../config/node-options.js';
 import type { Environment } from '../environment/environment.js';
 import { ShardCountConflict } from '../network/bootstrap.js';
@@ -46,7 +46,7 @@ export class NodeRunner {
     else this.#node.stop(done);
   }
 
-  #boot(damaged: readonly Damage[]): void {
+  #boot(damaged: readonly DataCorruption[]): void {
     this.#bootCount++;
     const handlers: BootHandlers = {
       event: this.#handlers.event,
@@ -63,7 +63,7 @@ export class NodeRunner {
     });
   }
 
-  #onFatal(error: Error, damaged: readonly Damage[]): void {
+  #onFatal(error: Error, damaged: readonly DataCorruption[]): void {
     this.#node = null;
     if (error instanceof ShardCountConflict && this.#options.isShardCountDefault && !this.#isStopping) {
       this.#options = { ...this.#options, shards: error.shards, isShardCountDefault: false };

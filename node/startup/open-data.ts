@@ -3,7 +3,7 @@
  * resyncs from its peers without voting. The need for a repair is persisted before anything is quarantined.
  */
 import { basename } from 'node:path';
-import type { Damage } from '../../protocol/schema/node-state.js';
+import type { DataCorruption } from '../../protocol/schema/node-state.js';
 import { allGroupNames } from '../../protocol/schema/routing.js';
 import type { Callback, Environment, FileError } from '../environment/environment.js';
 import type { StateStore } from '../environment/state-store.js';
@@ -58,7 +58,7 @@ class DataOpener {
   readonly #env: Environment;
   readonly #options: OpenDataOptions;
   readonly #done: Callback<OpenedData | null>;
-  readonly #quarantinedParts: Damage[] = [];
+  readonly #quarantinedParts: DataCorruption[] = [];
   #identity: Identity;
   /** Result of persisting the identity and creating a new log while the store opens. Undefined until complete. */
   #persistError: FileError | null | undefined;
@@ -185,14 +185,14 @@ class DataOpener {
     });
   }
 
-  #startRepair(part: Damage['part'], error: FileError, openAttempt: StoreOpenAttempt): void {
+  #startRepair(part: DataCorruption['part'], error: FileError, openAttempt: StoreOpenAttempt): void {
     this.#afterIdentityPersisted(
       () => this.#quarantine(part, error, openAttempt),
       (persistError) => this.#fail(persistError),
     );
   }
 
-  #quarantine(part: Damage['part'], error: FileError, openAttempt: StoreOpenAttempt): void {
+  #quarantine(part: DataCorruption['part'], error: FileError, openAttempt: StoreOpenAttempt): void {
     const { data, event } = this.#options;
     // No repair is possible for a node that has never been a member, or that has no peers to resync from.
     const hasNoPeers = Object.keys(this.#identity.members).length === 0;

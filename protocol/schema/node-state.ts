@@ -744,18 +744,6 @@ export type NodeStateDelta = Partial<Omit<NodeState, 'groups'>> & {
   readonly groups?: Readonly<Record<string, GroupState | null>>;
 };
 
-/** @deprecated Use `InstalledSnapshot`. */
-export type Installed = InstalledSnapshot;
-
-/** @deprecated Use `DataCorruption`. */
-export type Damage = DataCorruption;
-
-/** @deprecated Use `SlowCommand`. */
-export type SlowState = SlowCommand;
-
-/** @deprecated Use `ClockSkew`. */
-export type WrongClocks = ClockSkew;
-
 /** What a lack of disk space does to the queues of a node's shards. */
 export interface PressureStatus {
   /** The shards that the node leads, and that have stopped delivering their ready jobs. */

@@ -1,6 +1,6 @@
 /** Soak test `follower`: under steady load, a follower rejoins after missing more entries than any log retains. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Installed, NodeState } from '../../protocol/client/index.js';
+import type { InstalledSnapshot, NodeState } from '../../protocol/client/index.js';
 import { heapFlags } from '../../tui/supervisor/node-process.js';
 import { TestCluster } from '../support/processes/cluster.js';
 import { until } from '../support/until.js';
@@ -37,7 +37,7 @@ const FOLLOWER_MEMORY_BYTES_MAX = 150e6;
 const P99_GROWTH_FACTOR_MAX = 2;
 
 export interface CatchUpResult {
-  readonly installedSnapshot: Installed | null;
+  readonly installedSnapshot: InstalledSnapshot | null;
   /** Time from the follower's restart until it had caught up. */
   readonly caughtUp_ms: number;
   /** The follower's peak anonymous resident memory (RssAnon) while it caught up, in bytes. */

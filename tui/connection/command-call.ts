@@ -2,7 +2,7 @@
 import type { Readable } from 'node:stream';
 import { Client } from '../../protocol/client/cluster.js';
 import { gateDownloads } from '../../protocol/client/session/chunked/download-gate.js';
-import type { CallOptions, Cluster, Receipt, Trace, TraceReport } from '../../protocol/client/types.js';
+import type { CallOptions, CallResponse, Cluster, Trace, TraceReport } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { type Fence, formatFence } from '../../protocol/schema/fence.js';
 import type { SecretTemplate } from '../config/login.js';
@@ -97,7 +97,7 @@ export interface CommandOutcome<R = unknown> {
   readonly summary?: Text;
 }
 
-export function outcomeOf<R>(receipt: Receipt, result: R): CommandOutcome<R> {
+export function outcomeOf<R>(receipt: CallResponse, result: R): CommandOutcome<R> {
   const { node, group, term, index, ms } = receipt;
   // A node's response about itself has no Raft group and no log index.
   return group === '' ? { result, node, ms } : { result, node, group, term, index, ms };
@@ -107,9 +107,9 @@ export function outcomeOf<R>(receipt: Receipt, result: R): CommandOutcome<R> {
 export async function captureReceipt<T>(
   options: CallOptions,
   run: (options: CallOptions) => Promise<T>,
-): Promise<{ readonly value: T; readonly receipt: Receipt | undefined }> {
-  let last: Receipt | undefined;
-  const onReceipt = (receipt: Receipt) => {
+): Promise<{ readonly value: T; readonly receipt: CallResponse | undefined }> {
+  let last: CallResponse | undefined;
+  const onReceipt = (receipt: CallResponse) => {
     last = receipt;
   };
   const value = await run({ ...options, onReceipt });

@@ -1,9 +1,9 @@
 /** Tracks the locks that a CLI or TUI process holds, and events such as their revocation. */
-import type { Cluster, Lock, LockContext, LockNews } from '../../protocol/client/types.js';
+import type { Cluster, Lock, LockContext, LockEvent } from '../../protocol/client/types.js';
 
 /** The single lock owner of this client. Its holds persist between commands, until its session ends. */
 export class OwnLocks {
-  readonly #listeners = new Set<(event: LockNews) => void>();
+  readonly #listeners = new Set<(event: LockEvent) => void>();
   #context: LockContext | undefined;
 
   getLockContext(cluster: Cluster): LockContext {
@@ -31,7 +31,7 @@ export class OwnLocks {
   }
 
   /** Subscribes to events about this owner's locks. Returns a function that unsubscribes. */
-  onEvent(listener: (event: LockNews) => void): () => void {
+  onEvent(listener: (event: LockEvent) => void): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
   }
@@ -41,7 +41,7 @@ export class OwnLocks {
   }
 }
 
-export function describeLockEvent({ kind, lock, token, ms }: LockNews): string {
+export function describeLockEvent({ kind, lock, token, ms }: LockEvent): string {
   switch (kind) {
     case 'held_too_long':
       return `lost the lock ${lock}: its --hold time expired (token ${token})`;

@@ -1,7 +1,7 @@
 /** Provides the TUI with a live cluster, by adapting a `ClusterHandle` to `ScreenContext`. */
 
 import { Client } from '../../protocol/client/cluster.js';
-import type { Observation } from '../../protocol/client/types.js';
+import type { NodeEvent } from '../../protocol/client/types.js';
 import { addYesFlag, needsConfirmation } from '../commands/parser/confirm.js';
 import { complete, type ParsedCommand, tryParseCommand, usageForLine } from '../commands/parser/index.js';
 import { describeLoss, executeLine } from '../commands/runtime/execute.js';
@@ -88,18 +88,18 @@ export function createLiveContext(handle: ClusterHandle, options: ScreenOptions)
 }
 
 /** True if a partition can separate a shard from group `c`. Such a shard serves only sessions that were already open. */
-function canSeparateShards(news: Observation): boolean {
+function canSeparateShards(news: NodeEvent): boolean {
   if (news.kind !== 'status') return false;
   const { members = [], replicas = members.length } = news.state;
   return members.length > replicas;
 }
 
-function withClusterName(news: Observation, cluster: string): Observation {
+function withClusterName(news: NodeEvent, cluster: string): NodeEvent {
   return news.kind === 'status' && news.state.cluster ? { ...news, state: { ...news.state, cluster } } : news;
 }
 
 /** Observes the cluster once it is connected. If connecting fails, retries whenever a local node changes state. */
-function observeWhenConnected(handle: ClusterHandle, listener: (event: Observation) => void): () => void {
+function observeWhenConnected(handle: ClusterHandle, listener: (event: NodeEvent) => void): () => void {
   let isStopped = false;
   let unsubscribe = () => {};
   const tryObserve = () => {

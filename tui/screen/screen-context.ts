@@ -1,5 +1,5 @@
 /** The interface between the TUI and its cluster connection, command grammar and history. */
-import type { Cluster, Observation, SessionInfo } from '../../protocol/client/types.js';
+import type { Cluster, NodeEvent, SessionInfo } from '../../protocol/client/types.js';
 import type { Completion, CompletionNames, ParsedCommandOf } from '../commands/parser/index.js';
 import type { Reply } from '../commands/runtime/reply.js';
 import type { CommandOutcome } from '../connection/command-call.js';
@@ -79,7 +79,7 @@ export interface ScreenContext {
   /** Set if the TUI replays a finished recording, so no live updates arrive. */
   readonly isReplay?: true;
   /** Subscribes to status updates of all nodes. Returns a function that unsubscribes. */
-  observe(listener: (observation: Observation) => void): () => void;
+  observe(listener: (observation: NodeEvent) => void): () => void;
   /** Reports the local nodes' processes immediately and on every change. Absent for a remote cluster. */
   watchProcesses?(listener: (nodes: readonly LocalNode[]) => void): () => void;
   /** Resolves with the connection that the browser reads from. Absent in a replay. */

@@ -266,6 +266,3 @@ export interface NearCache<T = unknown> extends Cache<T> {
    */
   peek<V extends T = T>(key: string): V | undefined;
 }
-
-/** @deprecated Use `WriteResult`. */
-export type Written = WriteResult;

@@ -207,6 +207,3 @@ export interface Files {
    */
   revert(path: string, version: number, options?: CallOptions): Promise<FileState>;
 }
-
-/** @deprecated Use `FileInfo`. */
-export type DescribedFile = FileInfo;

@@ -187,9 +187,3 @@ export interface LockEvent {
    */
   readonly ms: number;
 }
-
-/** @deprecated Use `LockEvent`. */
-export type LockNews = LockEvent;
-
-/** @deprecated Use `Hold`. */
-export type Held = Hold;

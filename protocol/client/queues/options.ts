@@ -79,7 +79,6 @@ const WORK_KEYS: KeysOf<WorkOptions> = {
   signal: true,
   signals: true,
   limit_ms: true,
-  visibility_ms: true,
   drain_ms: true,
   onProgress: true,
   onFailure: true,

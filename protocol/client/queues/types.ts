@@ -335,11 +335,6 @@ export interface WorkOptions<Job = unknown> {
    */
   readonly limit_ms?: number;
   /**
-   * @deprecated Has no effect: a message stays with its worker while the worker's process is alive, even if the event
-   * loop is blocked. Use `limit_ms` for a job timeout.
-   */
-  readonly visibility_ms?: number;
-  /**
    * How long running handlers can continue after a graceful shutdown has started, in milliseconds. Their messages are
    * then requeued without counting a failure, even if the handlers still run. Default: the worker aborts their signals
    * and ends after 25 s, but each handler keeps its job until it ends.
@@ -1026,27 +1021,6 @@ export interface Queue<Job = unknown, Result = unknown> extends QueueAdmin<Job, 
       },
   ): Promise<JobStatus<Result> | undefined>;
 }
-
-/** @deprecated Use `JobEvent`. */
-export type JobNews = JobEvent;
-
-/** @deprecated Use `JobStatus`. */
-export type JobReport = JobStatus;
-
-/** @deprecated Use `NackResult`. */
-export type GivenBack = NackResult;
-
-/** @deprecated Use `QueueAdmin`. */
-export type QueueUpkeep<Job = unknown> = QueueAdmin<Job>;
-
-/** @deprecated Use `PeekOptions`. */
-export type LookOptions = PeekOptions;
-
-/** @deprecated Use `FollowUpMessage`. */
-export type Effect = FollowUpMessage;
-
-/** @deprecated Use `ProduceResult`. */
-export type Produced = ProduceResult;
 
 /**
  * A job of a flow, for `cluster.flow()`. A job with `children` is a parent: it is `blocked` until they have ended, and

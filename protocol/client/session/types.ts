@@ -201,9 +201,3 @@ export type NodeEvent =
       /** The fields of the node's state that have changed, or all fields if `whole` is true. */
       readonly state: NodeStateDelta;
     };
-
-/** @deprecated Use `CallResponse`. */
-export type Receipt<T = unknown> = CallResponse<T>;
-
-/** @deprecated Use `NodeEvent`. */
-export type Observation = NodeEvent;

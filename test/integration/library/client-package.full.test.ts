@@ -26,14 +26,14 @@ const WITHOUT_REQUIRE_OF_MODULES = process.features.require_module ? ['--no-expe
 
 /** Uses result types and the worker's handle, and the forms with one type parameter that release 0.2.0 accepted. */
 const TYPED_RESULTS = `
-  import type { AckOptions, Cluster, Handler, JobNews, JobReport, Message, Task, WorkOptions, WorkProgress } from 'concord-client';
+  import type { AckOptions, Cluster, Handler, JobEvent, JobStatus, Message, Task, WorkOptions, WorkProgress } from 'concord-client';
   export async function released(cluster: Cluster, handler: Handler<string>, options: WorkOptions<string>, ack: AckOptions) {
     const jobs = cluster.queue<string>('jobs');
     const working: Promise<WorkProgress>[] = [jobs.work(handler, options), jobs.work((job, task: Task<string>) => (job ? 1 : task.nack()))];
     const [message]: Message<string>[] = await jobs.consume();
     await message.ack(ack);
-    await jobs.listen((event: JobNews) => event.kind);
-    const report: JobReport | undefined = await jobs.result(1);
+    await jobs.listen((event: JobEvent) => event.kind);
+    const report: JobStatus | undefined = await jobs.result(1);
     const wrapper: Pick<Cluster, 'queue'> = { queue: <Job,>(name?: string): Queue<Job> => cluster.queue<Job>('test-' + name) };
     return [(await Promise.all(working))[0].done, report, wrapper];
   }

@@ -4,7 +4,7 @@ import { connect } from 'node:net';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
-import type { JobNews } from '../../../protocol/client/index.js';
+import type { JobEvent } from '../../../protocol/client/index.js';
 import { startTestCluster, type TestCluster, type TestClusterOptions } from '../../../tui/testing.js';
 import { projectRoot } from '../../mutations/project-files.js';
 import { ChildProgram } from '../../support/processes/program.js';
@@ -67,7 +67,7 @@ describe('startTestCluster', function () {
     const client = await cluster.connect({ timeout_ms: 30_000 });
     const jobs = client.queue<number>(`heard-${count}`);
     await jobs.settings({ keep_ms: 600_000 });
-    const events: JobNews[] = [];
+    const events: JobEvent[] = [];
     await jobs.listen((event) => events.push(event));
     const stop = new AbortController();
     const working = jobs.work((job) => job, { concurrency: 500, signal: stop.signal, signals: false });

@@ -5,7 +5,7 @@
 import { closeSync, cpSync, openSync, readdirSync, readSync, renameSync, rmSync, statSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import type { Cluster, Damage, NodeState } from '../../../protocol/client/index.js';
+import type { Cluster, DataCorruption, NodeState } from '../../../protocol/client/index.js';
 import { findFreeAddresses } from '../../../tui/supervisor/ports.js';
 import { type TestCluster, useClusters } from '../../support/processes/cluster.js';
 import { RealNode } from '../../support/processes/real-node.js';
@@ -87,7 +87,7 @@ describe('repair of a real node with corrupt data', () => {
    * Starts the stopped node `id` while n2 is down, asserts that it reports the corruption and waits for n2, then starts
    * n2.
    */
-  async function expectWaitingForRepair(id: string, ...corruptions: readonly Damage[]): Promise<void> {
+  async function expectWaitingForRepair(id: string, ...corruptions: readonly DataCorruption[]): Promise<void> {
     await cluster.kill('n2');
     await cluster.node(id).start();
     // A node that detects corruption after starting closes its connections and restarts within the same process.

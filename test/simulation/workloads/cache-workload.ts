@@ -3,7 +3,7 @@
  * behaves as a linearizable register.
  */
 import type { Node } from '../../../node/server/node.js';
-import type { CallOptions, Cluster, Written } from '../../../protocol/client/types.js';
+import type { CallOptions, Cluster, WriteResult } from '../../../protocol/client/types.js';
 import { withDecodedValue } from '../../../protocol/coherence/wire.js';
 import { decode, encode } from '../../../protocol/encoding/codec.js';
 import { ConcordError } from '../../../protocol/errors.js';
@@ -408,7 +408,7 @@ async function updateInLog(
   value: string,
   ifVersion: number,
   options: CallOptions,
-): Promise<Written> {
+): Promise<WriteResult> {
   try {
     const receipt = await client.command('line.update', [encode(value), ifVersion], { ...options, queue: key });
     const [version] = receipt.value as [number];

@@ -1,6 +1,6 @@
 /** Soak test `stuck`: holders never release their time-limited locks, and waiters must get those locks on time. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Cluster, LockNews } from '../../../protocol/client/index.js';
+import type { Cluster, LockEvent } from '../../../protocol/client/index.js';
 import { TestCluster } from '../../support/processes/cluster.js';
 import { now } from '../journal.js';
 import { formatPercentiles } from '../measurements.js';
@@ -57,7 +57,7 @@ export async function runStuckHolders(
   const holderClients = await connectClients(cluster, 'holder');
   const waiterClients = await connectClients(cluster, 'waiter');
   await using load = new BackgroundLockLoad(await cluster.client({ clientId: 'load' }));
-  const lossEvents: LockNews[] = [];
+  const lossEvents: LockEvent[] = [];
   for (const client of holderClients) client.onLockNews((event) => lossEvents.push(event));
   let abortedHolders = 0;
   const grantDelayLowerBounds_ms: number[] = [];

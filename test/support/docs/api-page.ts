@@ -52,21 +52,19 @@ export function readPublicExports(): ExportedDeclaration[] {
 }
 
 /** Splits a doc comment into its text, default value and tags. A missing part is ''. */
-export function parseDoc(doc: string): Readonly<Record<'text' | 'defaultValue' | 'throws' | 'deprecated', string>> {
-  const [body = '', ...tags] = doc.split(/ ?@(?=throws |deprecated )/);
+export function parseDoc(doc: string): Readonly<Record<'text' | 'defaultValue' | 'throws', string>> {
+  const [body = '', ...tags] = doc.split(/ ?@(?=throws )/);
   const tag = (name: string) => tags.find((item) => item.startsWith(name))?.slice(name.length + 1) ?? '';
   const [text = '', defaultValue = ''] = body.split(' Default: ');
-  return { text, defaultValue: defaultValue.replace(/\.$/, ''), throws: tag('throws'), deprecated: tag('deprecated') };
+  return { text, defaultValue: defaultValue.replace(/\.$/, ''), throws: tag('throws') };
 }
 
 export function renderApiReference(exports: readonly ExportedDeclaration[]): Reference {
-  const current = exports.filter(({ doc }) => parseDoc(doc).deprecated === '');
-  const aliases = exports.filter((item) => !current.includes(item));
-  const pages = new Map(current.map((item) => [item.name, toFileName(findPageTitle(item))]));
+  const pages = new Map(exports.map((item) => [item.name, toFileName(findPageTitle(item))]));
   const sections = [DEFAULT_PAGE, ...Object.keys(PATTERNS_BY_PAGE).sort()].map((title) => ({
     title,
     file: toFileName(title),
-    items: current.filter((item) => findPageTitle(item) === title),
+    items: exports.filter((item) => findPageTitle(item) === title),
   }));
   const link = (name: string) => renderLink(name, `api/${pages.get(name)}`);
   const index = joinBlocks([
@@ -78,12 +76,6 @@ export function renderApiReference(exports: readonly ExportedDeclaration[]): Ref
         `[${title}](api/${file})`,
         items.map(({ name }) => link(name)).join(', '),
       ]),
-    ),
-    '## Deprecated type names',
-    'These names from earlier releases are still exported, as aliases.',
-    renderTable(
-      ['Deprecated name', 'Current name'],
-      aliases.map(({ name, signature }) => [renderCode(name), link(signature.replace(/.*= (\w+).*/, '$1'))]),
     ),
   ]);
   return { index, pages: new Map(sections.map(({ title, file, items }) => [file, renderPage(title, items, pages)])) };
@@ -137,10 +129,9 @@ function renderFieldTable(members: readonly Declaration[]): string {
   let variant = 'all';
   const rows = flattenFields(members).map(({ name, signature, doc }) => {
     const [, optional = '', type = ''] = /^[^:=]*?(\??)(?::| =) (.*)$/.exec(signature) ?? [];
-    const { text, defaultValue, deprecated } = parseDoc(doc);
+    const { text, defaultValue } = parseDoc(doc);
     if (isUnion && name === 'kind') variant = renderCode(type);
-    const description = deprecated === '' ? text : `Deprecated. ${deprecated}`;
-    return [isUnion ? variant : '', renderCode(name + optional), renderCode(type), defaultValue, description];
+    return [isUnion ? variant : '', renderCode(name + optional), renderCode(type), defaultValue, text];
   });
   const isUsed = (_: string, column: number) => rows.some((row) => row[column] !== '');
   return renderTable(

@@ -9,15 +9,15 @@ import { QueueService } from '../../../protocol/client/queues/queue.js';
 import type { FlowJob, FlowResult } from '../../../protocol/client/queues/types.js';
 import type {
   CallOptions,
+  CallResponse,
   Cluster,
   ConsumeOptions,
   Files,
-  LockNews,
+  LockEvent,
   Member,
   NamedLock,
   OperationOptions,
   Queue,
-  Receipt,
   Trace,
   TraceReport,
 } from '../../../protocol/client/types.js';
@@ -84,18 +84,18 @@ export class FakeCluster implements Cluster {
     return routeQueue(name, this.groups.length - 1).group;
   }
 
-  command(name: string, argument: unknown, options?: OperationOptions): Promise<Receipt> {
+  command(name: string, argument: unknown, options?: OperationOptions): Promise<CallResponse> {
     return this.#respond({ name, argument, options }, 's0');
   }
 
   /** Without a preset response to a `describe` or `inspect` read, the fake acts as release 0.8.0, which has neither. */
-  read(name: string, argument: unknown, options?: OperationOptions): Promise<Receipt> {
+  read(name: string, argument: unknown, options?: OperationOptions): Promise<CallResponse> {
     if (/\.(describe|inspect)$/.test(name) && !(name in this.#responses))
       return Promise.reject(new ConcordError('UNKNOWN_COMMAND'));
     return this.#respond({ name, argument, options }, 's0');
   }
 
-  admin(name: string, argument: unknown, options?: CallOptions): Promise<Receipt> {
+  admin(name: string, argument: unknown, options?: CallOptions): Promise<CallResponse> {
     return this.#respond({ name, argument, options }, '');
   }
 
@@ -178,7 +178,7 @@ export class FakeCluster implements Cluster {
     throw new Error('not used by CLI commands, which need response metadata');
   }
 
-  onLockNews(listener: (news: LockNews) => void): () => void {
+  onLockNews(listener: (news: LockEvent) => void): () => void {
     return this.locks.onNews(listener);
   }
 
@@ -200,7 +200,7 @@ export class FakeCluster implements Cluster {
     await this.close();
   }
 
-  async #respond(request: RecordedRequest, group: string): Promise<Receipt> {
+  async #respond(request: RecordedRequest, group: string): Promise<CallResponse> {
     if ([...TRANSLATED_READS, ...ADVISORY_READS].includes(request.name) && !(request.name in this.#responses))
       throw new ConcordError('UNKNOWN_COMMAND');
     this.requests.push(request);

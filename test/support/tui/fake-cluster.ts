@@ -1,5 +1,5 @@
 /** Builders for a fake cluster in TUI tests: status events, command replies and a small grammar. */
-import type { Observation } from '../../../protocol/client/types.js';
+import type { NodeEvent } from '../../../protocol/client/types.js';
 import { CODES, type ErrorCode } from '../../../protocol/errors.js';
 import type { GroupState, NodeState, ReplicaHistory } from '../../../protocol/schema/node-state.js';
 import { type CompletionCandidate, parseCommand } from '../../../tui/commands/parser/index.js';
@@ -57,7 +57,7 @@ export function statusEvent(
   id: string,
   groups: Record<string, GroupState>,
   overrides: Partial<NodeState> = {},
-): Observation {
+): NodeEvent {
   const state: NodeState = {
     node: id,
     cluster: 'demo',
@@ -81,15 +81,15 @@ export function statusEvent(
 }
 
 /** Builds the event for an established connection to a node. */
-export function upEvent(id: string): Observation {
+export function upEvent(id: string): NodeEvent {
   return { kind: 'up', node: id, address: addressOf(id) };
 }
-export function downEvent(id: string, reason: string): Observation {
+export function downEvent(id: string, reason: string): NodeEvent {
   return { kind: 'down', node: id, address: addressOf(id), reason };
 }
 
 /** Builds the events of three healthy nodes, of which n1 leads both groups and serves most requests. */
-export function healthyEvents(commit = 1042): Observation[] {
+export function healthyEvents(commit = 1042): NodeEvent[] {
   const s0 = { commit, applied: commit, last: commit };
   return [
     ...NODE_IDS.map(upEvent),

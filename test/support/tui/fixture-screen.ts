@@ -5,7 +5,7 @@
  */
 import '../../../tui/screen/env.js';
 import { appendFileSync } from 'node:fs';
-import type { Observation, SessionInfo } from '../../../protocol/client/types.js';
+import type { NodeEvent, SessionInfo } from '../../../protocol/client/types.js';
 import type { Reply } from '../../../tui/commands/runtime/reply.js';
 import { Recording } from '../../../tui/screen/recording/recording.js';
 import type { ScreenContext } from '../../../tui/screen/screen-context.js';
@@ -23,7 +23,7 @@ import {
   upEvent,
 } from './fake-cluster.js';
 
-const observationListeners = new Set<(event: Observation) => void>();
+const observationListeners = new Set<(event: NodeEvent) => void>();
 const processListeners = new Set<(nodes: readonly LocalNode[]) => void>();
 const queuedValues: unknown[] = [];
 const localNodeById = new Map(['n1', 'n2', 'n3'].map((id) => [id, localNode(id)]));
@@ -36,7 +36,7 @@ const fakeClusterState = {
 };
 let session: SessionInfo = { id: 0, state: 'none' };
 
-function emit(event: Observation): void {
+function emit(event: NodeEvent): void {
   for (const listener of observationListeners) listener(event);
 }
 

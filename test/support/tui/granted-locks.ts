@@ -4,8 +4,8 @@ import type {
   CallOptions,
   Lock,
   LockContext,
+  LockEvent,
   LockMode,
-  LockNews,
 } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
 
@@ -73,7 +73,7 @@ export class GrantedLocks implements LockContext {
   nextError: ConcordError | undefined;
   /** Every acquire waits for this promise before it grants the lock. */
   grantGate: Promise<void> = Promise.resolve();
-  readonly #listeners = new Set<(event: LockNews) => void>();
+  readonly #listeners = new Set<(event: LockEvent) => void>();
 
   async acquire(
     requested: string | readonly (string | readonly [string, LockMode])[],
@@ -94,13 +94,13 @@ export class GrantedLocks implements LockContext {
     return granted;
   }
 
-  onNews(listener: (event: LockNews) => void): () => void {
+  onNews(listener: (event: LockEvent) => void): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
   }
 
   /** Marks a held lock as lost, and sends a lock event to all listeners. */
-  lose(name: string, kind: LockNews['kind'] = 'revoked', owner = this.owner): void {
+  lose(name: string, kind: LockEvent['kind'] = 'revoked', owner = this.owner): void {
     const lock = this.held.find((item) => item.name === name && item.state === 'held');
     lock?.lose();
     for (const listener of this.#listeners) listener({ kind, lock: name, token: lock?.token ?? 0, owner, ms: 0 });

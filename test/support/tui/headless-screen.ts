@@ -1,5 +1,5 @@
 /** A TUI screen state without a terminal, to which tests send cluster observations. */
-import type { Observation } from '../../../protocol/client/types.js';
+import type { NodeEvent } from '../../../protocol/client/types.js';
 import { Recording } from '../../../tui/screen/recording/recording.js';
 import { reduceScreen } from '../../../tui/screen/state/reducer.js';
 import { initialScreenState, type NodeView, type ScreenState } from '../../../tui/screen/state/screen-state.js';
@@ -18,7 +18,7 @@ export class HeadlessScreen {
     this.recording.onAction,
   );
 
-  observe(...observations: Observation[]): this {
+  observe(...observations: NodeEvent[]): this {
     for (const item of observations) this.store.dispatch({ kind: 'observation', news: item }, 'soon');
     return this;
   }

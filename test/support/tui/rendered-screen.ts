@@ -3,7 +3,7 @@ import { EventEmitter } from 'node:events';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect } from 'chai';
-import type { Observation, SessionInfo } from '../../../protocol/client/types.js';
+import type { NodeEvent, SessionInfo } from '../../../protocol/client/types.js';
 import type { Reply } from '../../../tui/commands/runtime/reply.js';
 import type { ScreenStore } from '../../../tui/screen/command-runner.js';
 import type { EditorCommand } from '../../../tui/screen/editor/editor.js';
@@ -82,7 +82,7 @@ export class RenderedScreen {
     });
   }
 
-  observe(...events: readonly Observation[]): this {
+  observe(...events: readonly NodeEvent[]): this {
     for (const event of events) this.store.dispatch({ kind: 'observation', news: event });
     return this;
   }

@@ -1,12 +1,12 @@
 /** Scenarios for TUI tests, such as an ordinary session, a failover, corruption and a larger cluster. */
-import type { Observation } from '../../../protocol/client/types.js';
+import type { NodeEvent } from '../../../protocol/client/types.js';
 import type {
   CacheLine,
   CacheState,
   LockState,
   QueueState,
   RecentFile,
-  SlowState,
+  SlowCommand,
 } from '../../../protocol/schema/node-state.js';
 import {
   addressOf,
@@ -130,7 +130,7 @@ export function lockScene(screen: RenderedScreen): RenderedScreen {
 export function traceScene(screen: RenderedScreen): RenderedScreen {
   const disk = { what: 'disk', where: 'n2', who: '', ms: 201.4 } as const;
   const way = { what: 'way', where: 'n1', who: 'n2', ms: 0.6 } as const;
-  const slow: SlowState[] = [
+  const slow: SlowCommand[] = [
     {
       command: 'jobs: produce({resize: "b.png"})',
       client: 'web-1',
@@ -211,7 +211,7 @@ export function fiveNodeScene(
 }
 
 /** Builds a status event in which `node` reports that it is disconnected from the member `lost`. */
-export function memberLostEvent(node: string, lost: string): Observation {
+export function memberLostEvent(node: string, lost: string): NodeEvent {
   const members = FIVE_NODES.map((id) => ({ id, address: addressOf(id), connected: id !== lost, leaving: false }));
   return { kind: 'status', node, whole: false, state: { members } };
 }

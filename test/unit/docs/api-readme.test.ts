@@ -67,10 +67,9 @@ describe('the API reference', () => {
       .filter(({ signature }) => /^\w+[(<].*options\?: [^)]*\{/.test(signature))
       .flatMap(({ members, path }) => flattenWithPaths(members, `${path}.`));
     const options = [...allDeclarations.filter(({ path }) => /^\w+Options\./.test(path)), ...inline];
-    const withoutDefault = options.filter(({ signature, doc }) => {
-      const { defaultValue, deprecated } = parseDoc(doc);
-      return /^\w+\?:/.test(signature) && defaultValue === '' && deprecated === '';
-    });
+    const withoutDefault = options.filter(
+      ({ signature, doc }) => /^\w+\?:/.test(signature) && parseDoc(doc).defaultValue === '',
+    );
     expect(inline).to.not.deep.equal([]);
     expect(withoutDefault.map(({ path }) => path)).to.deep.equal([]);
   });

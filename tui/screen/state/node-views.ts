@@ -1,6 +1,6 @@
 /** Pure reducers that update the TUI's view of the nodes from observations and the supervisor's process list. */
 
-import type { Observation } from '../../../protocol/client/types.js';
+import type { NodeEvent } from '../../../protocol/client/types.js';
 import type { GroupState, MemberState, NodeStateDelta } from '../../../protocol/schema/node-state.js';
 import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
 import { ownValue } from '../../../protocol/util/records.js';
@@ -18,7 +18,7 @@ type NodeViews = Readonly<Record<string, NodeView>>;
 /** For this long after a node's process starts, connection failures are ignored: it may not be listening yet. */
 const PROCESS_STARTUP_GRACE_MS = 1000;
 
-export function applyObservation(nodes: NodeViews, observation: Observation, at: number): NodeViews {
+export function applyObservation(nodes: NodeViews, observation: NodeEvent, at: number): NodeViews {
   const node = ownValue(nodes, observation.node);
   if (!node && Object.keys(nodes).length >= SCREEN_LIMITS.nodes_max) return nodes;
   const known = node ?? emptyNodeView(observation.node, at);
@@ -62,7 +62,7 @@ function emptyNodeView(id: string, at: number): NodeView {
   };
 }
 
-function updateNode(node: NodeView, observation: Observation, at: number): NodeView {
+function updateNode(node: NodeView, observation: NodeEvent, at: number): NodeView {
   switch (observation.kind) {
     case 'up':
       return withLink(node, observation.address, 'up', '', at);

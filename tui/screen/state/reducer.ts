@@ -1,6 +1,6 @@
 /** The TUI's actions, and the pure reducer that applies them to the screen state. */
 
-import type { Observation, SessionInfo } from '../../../protocol/client/types.js';
+import type { NodeEvent, SessionInfo } from '../../../protocol/client/types.js';
 import { ownValue } from '../../../protocol/util/records.js';
 import type { LogLine } from '../../health/log-tail.js';
 import { describeSnapshotFailure } from '../../health/snapshot-problems.js';
@@ -29,7 +29,7 @@ import type { ActionTime } from './store.js';
 
 /** An action that is stored in recordings: input from nodes, the supervisor, commands or the clock. */
 export type RecordedAction =
-  | { readonly kind: 'observation'; readonly news: Observation }
+  | { readonly kind: 'observation'; readonly news: NodeEvent }
   | { readonly kind: 'processes'; readonly nodes: readonly LocalNode[] }
   | { readonly kind: 'session'; readonly session: SessionInfo; readonly heldLocks: readonly string[] }
   | { readonly kind: 'follow'; readonly followed: ScreenState['followed'] }
@@ -137,7 +137,7 @@ const EVENT_TRIGGERING_FIELDS = [
 ] as const;
 
 /** True for a status update that cannot produce an event, such as new commit indexes or queue counts. */
-function isRoutineUpdate({ nodes, outages }: ScreenState, observation: Observation): boolean {
+function isRoutineUpdate({ nodes, outages }: ScreenState, observation: NodeEvent): boolean {
   const node = ownValue(nodes, observation.node);
   if (observation.kind !== 'status' || observation.whole || node?.link !== 'up' || Object.keys(outages).length > 0)
     return false;

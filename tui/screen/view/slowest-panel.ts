@@ -1,6 +1,6 @@
 /** The panel of the slowest commands of the last hour, and what they waited for. */
 
-import type { SlowState } from '../../../protocol/schema/node-state.js';
+import type { SlowCommand } from '../../../protocol/schema/node-state.js';
 import { formatLatency } from '../../format/format.js';
 import { describeWaits, takeSlowest } from '../../health/slowest.js';
 import { isGroupAvailable } from '../state/group-summaries.js';
@@ -16,9 +16,9 @@ export const SLOWEST_PANEL: LivePanel = {
   ...listPanel(
     selectSlowest,
     (width) => [
-      { ...figureColumn('TIME', 6, ({ ms }: SlowState) => span(formatLatency(ms), { bold: true })), align: 'right' },
+      { ...figureColumn('TIME', 6, ({ ms }: SlowCommand) => span(formatLatency(ms), { bold: true })), align: 'right' },
       fittedColumn('COMMAND', width < 80 ? 20 : 36, (slow) => span(maskSessionIds(slow.summary ?? slow.command))),
-      { ...fittedColumn('CLIENT', 18, (slow: SlowState) => span(slow.client || '-')), panelWidthMin: 80 },
+      { ...fittedColumn('CLIENT', 18, (slow: SlowCommand) => span(slow.client || '-')), panelWidthMin: 80 },
       { header: 'WAITED FOR', width: 0, cell: (slow) => span(describeWaits(slow)) },
     ],
     (slow) => [
@@ -28,7 +28,7 @@ export const SLOWEST_PANEL: LivePanel = {
   ),
 };
 
-function selectSlowest(state: ScreenState): (SlowState & { readonly isLastKnown: boolean })[] {
+function selectSlowest(state: ScreenState): (SlowCommand & { readonly isLastKnown: boolean })[] {
   return takeSlowest(
     Object.values(state.nodes).flatMap((node) =>
       (node.told.slowest ?? []).map((slow) => ({

@@ -1,6 +1,6 @@
 /** Tests that each feature check accepts a correct history and rejects a history that violates its guarantee. */
 import { expect } from 'chai';
-import type { JobNews } from '../../../../protocol/client/types.js';
+import type { JobEvent } from '../../../../protocol/client/types.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
 import type { Permission } from '../../../../protocol/schema/primitives/permissions.js';
 import { ACK_STATUS } from '../../../../protocol/schema/services/queues/queue-model.js';
@@ -93,7 +93,7 @@ describe('job event and result checker', () => {
     ]);
   const completed = (id: number, value = `result ${id}`) => ({ kind: 'completed', id, ago_ms: 0, value }) as const;
   const receive =
-    (commitIndexAtStart: number, ...events: JobNews[]) =>
+    (commitIndexAtStart: number, ...events: JobEvent[]) =>
     () =>
       createExpectedEvents().checkSubscription({ client: 'a', commitIndexAtStart, events });
 

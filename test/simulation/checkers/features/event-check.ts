@@ -3,7 +3,7 @@
  * unique.
  */
 
-import type { JobNews, JobReport } from '../../../../protocol/client/types.js';
+import type { JobEvent, JobStatus } from '../../../../protocol/client/types.js';
 import { decode } from '../../../../protocol/encoding/codec.js';
 import { InvariantViolation } from '../invariant-violation.js';
 import { TIMER_EARLY_MS_MAX } from '../wall-time-checker.js';
@@ -16,7 +16,7 @@ export interface EventSubscription {
   readonly client: string;
   /** The commit index when `listen` resolved. Every later event must be received or reported as missed. */
   readonly commitIndexAtStart: number;
-  readonly events: readonly JobNews[];
+  readonly events: readonly JobEvent[];
 }
 
 /** A successful call of `queue.result()`. */
@@ -25,7 +25,7 @@ export interface ResultLookup {
   readonly commitIndexAtStart: number;
   /** The true wall-clock time when the call completed, in ms since 1970. */
   readonly wallTime: number;
-  readonly report: JobReport | undefined;
+  readonly report: JobStatus | undefined;
 }
 
 interface LoggedEvent {
@@ -167,17 +167,17 @@ export class ExpectedJobEvents {
   }
 }
 
-function eventKey(id: number, kind: JobReport['kind'], value: unknown): string {
+function eventKey(id: number, kind: JobStatus['kind'], value: unknown): string {
   return `${id} ${kind} ${value}`;
 }
 
-function eventKeyOfReport(report: JobReport): string {
+function eventKeyOfReport(report: JobStatus): string {
   if (report.kind === 'failed' || report.kind === 'dead') return eventKey(report.id, report.kind, report.reason);
   return eventKey(report.id, report.kind, 'value' in report ? report.value : '');
 }
 
 /** Returns true for the event kinds that the cluster can also record without a command. */
-function canOccurWithoutCommand(report: JobReport | undefined): boolean {
+function canOccurWithoutCommand(report: JobStatus | undefined): boolean {
   return report?.kind === 'failed' || report?.kind === 'released';
 }
 

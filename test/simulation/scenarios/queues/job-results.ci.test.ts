@@ -4,7 +4,7 @@ import { RESULT_RETRY_MS_MAX } from '../../../../protocol/client/queues/workers/
 import type {
   Cluster,
   Handler,
-  JobNews,
+  JobEvent,
   Queue,
   Task,
   WorkFailure,
@@ -17,7 +17,7 @@ describe('job results and events', () => {
   let cluster: SimulatedCluster;
   let client: Cluster;
   let jobs: Queue;
-  let jobEvents: JobNews[];
+  let jobEvents: JobEvent[];
   let warnings: string[];
   let rejections: unknown[];
   const onWarning = ({ message }: Error) => void warnings.push(message);

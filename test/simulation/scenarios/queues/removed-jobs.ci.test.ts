@@ -1,6 +1,6 @@
 /** Tests how workers and waiting callers see removed, purged and redriven jobs, using the real client library. */
 import { expect } from 'chai';
-import type { Cluster, JobNews, Queue, Task } from '../../../../protocol/client/types.js';
+import type { Cluster, JobEvent, Queue, Task } from '../../../../protocol/client/types.js';
 import type { SimulatedCluster } from '../../cluster/cluster.js';
 import { startCluster } from '../scenario-helpers.js';
 
@@ -70,7 +70,7 @@ describe('job removal', () => {
 
   it('resolves waiting result() calls, and sends a listener one event per job', async () => {
     await cluster.result(jobs.settings({ keep_ms: HOUR_MS }));
-    const events: JobNews[] = [];
+    const events: JobEvent[] = [];
     await cluster.result(jobs.listen((event) => events.push(event)));
     const ids = (await cluster.result(jobs.produceMany([1, 2, 3]))).map(({ id }) => id);
     const results = Promise.all(ids.map((id) => jobs.result(id, { wait_ms: HOUR_MS })));

@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { NEWEST_ENTRY_VERSION } from '../../../../node/raft/entry-batch.js';
 import type { Replica } from '../../../../node/replicas/replica.js';
-import type { Cluster, JobNews, Queue } from '../../../../protocol/client/types.js';
+import type { Cluster, JobEvent, Queue } from '../../../../protocol/client/types.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import { OPERATIONS, type OperationName } from '../../../../protocol/schema/operations.js';
@@ -31,7 +31,7 @@ describe('subscriptions', () => {
   /** The queue as the subscribing client sees it, and as the client that runs the jobs sees it. */
   let watched: Queue;
   let jobs: Queue;
-  let events: JobNews[];
+  let events: JobEvent[];
 
   async function start(options: SimulationOptions = {}, prepare = () => {}): Promise<void> {
     cluster = new SimulatedCluster(1, options);

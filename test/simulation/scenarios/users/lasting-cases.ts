@@ -2,7 +2,7 @@
  * Test cases for revoking a user's permission during a blocking operation or a hold: how to start each, and how another
  * user can detect its end.
  */
-import type { Cluster, JobNews } from '../../../../protocol/client/types.js';
+import type { Cluster, JobEvent } from '../../../../protocol/client/types.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../../../protocol/schema/operations.js';
 import { HELD_LINE_STATE, TAKE_MODE } from '../../../../protocol/schema/services/cache.js';
@@ -354,7 +354,7 @@ export const COMPOUND_WAIT_CASES: Readonly<Record<string, WaitCase>> = {
     ...createEventCase(
       ({ userClient, resourceName }) =>
         new Promise((resolve, reject) => {
-          const listener = (event: JobNews) => (event.kind === 'over' ? reject(event.error) : resolve(event));
+          const listener = (event: JobEvent) => (event.kind === 'over' ? reject(event.error) : resolve(event));
           userClient.queue(resourceName).listen(listener).catch(reject);
         }),
     ),

@@ -2,7 +2,7 @@
  * Workload of producers, workers and listeners on queues that combine rate limits, message groups, job events and
  * results.
  */
-import type { Cluster, JobNews, Message, Task } from '../../../../protocol/client/types.js';
+import type { Cluster, JobEvent, Message, Task } from '../../../../protocol/client/types.js';
 import { ConcordError } from '../../../../protocol/errors.js';
 import { MESSAGE_STATES } from '../../../../protocol/schema/services/queues/queue-model.js';
 import type { CallChecker } from '../../checkers/call-checker.js';
@@ -30,7 +30,7 @@ class QueueObservations {
   readonly keep_ms: number;
   readonly subscriptions: EventSubscription[] = [];
   /** The events received so far by each client that is currently listening. */
-  readonly listeners = new Map<Cluster, JobNews[]>();
+  readonly listeners = new Map<Cluster, JobEvent[]>();
   readonly workers = new Set<Cluster>();
   readonly lookups: ResultLookup[] = [];
   readonly handlerResults: (readonly [id: number, delivery: number, value: string])[] = [];
@@ -108,7 +108,7 @@ export class JobFeatureWorkload implements ClientWorkload {
       const queue = client.queue(name);
       await queue.settings({ rate: 0, keep_ms: LONG_TIMEOUT_MS });
       const { id } = await queue.produce('last');
-      const isLagging = (events: JobNews[]) => !events.some((event) => event.kind === 'completed' && event.id === id);
+      const isLagging = (events: JobEvent[]) => !events.some((event) => event.kind === 'completed' && event.id === id);
       for (;;) {
         const messages = await queue.consume({ n: 100, wait_ms: POLL_INTERVAL_MS });
         await Promise.all(messages.map((message) => message.ack()));
@@ -266,7 +266,7 @@ export class JobFeatureWorkload implements ClientWorkload {
 
   async #listen(client: Cluster, { name, listeners, subscriptions }: QueueObservations): Promise<void> {
     const { cluster, dice } = this.#context;
-    const events: JobNews[] = [];
+    const events: JobEvent[] = [];
     listeners.set(client, events);
     try {
       const stop = await client.queue(name).listen((event) => events.push(event));

@@ -2,12 +2,12 @@
 import { expect } from 'chai';
 import { afterEach, beforeEach, describe, it } from 'mocha';
 import {
+  type CallResponse,
   type Cluster,
   type ConcordError,
   type ConnectOptions,
   connect,
-  type Observation,
-  type Receipt,
+  type NodeEvent,
 } from '../../../../protocol/client/index.js';
 import { FakeCluster } from '../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../support/client/fake-env.js';
@@ -184,7 +184,7 @@ describe('the client API', () => {
   it('calls `onReceipt` with the serving node before the call resolves', async () => {
     const queue = (await connectClient()).queue();
     const events: string[] = [];
-    const onReceipt = ({ node, group, index }: Receipt) => events.push(`${group} ${node} ${index > 0}`);
+    const onReceipt = ({ node, group, index }: CallResponse) => events.push(`${group} ${node} ${index > 0}`);
     await env.result(queue.enqueue(1, { onReceipt }).then(() => events.push('enqueued')));
     await env.result(queue.size({ onReceipt }).then(() => events.push('read')));
     expect(events).to.deep.equal(['s0 n1 true', 'enqueued', 's0 n1 true', 'read']);
@@ -226,7 +226,7 @@ describe('the client API', () => {
   describe('observe', () => {
     it('reports the full state of each node, then deltas, and nodes that go down or come up', async () => {
       const client = await connectToAllNodes();
-      const observations: Observation[] = [];
+      const observations: NodeEvent[] = [];
       const unsubscribe = client.observe((observation) => observations.push(observation), { interval_ms: 50 });
       await env.until(() => observations.filter(({ kind }) => kind === 'status').length === 3);
       expect([...fake.node('n2').subscribers.values()]).to.deep.equal([50]);
@@ -249,7 +249,7 @@ describe('the client API', () => {
 
     it('reports a member as removed if the node with the newest cluster map no longer lists it', async () => {
       const client = await connectToAllNodes();
-      const observations: Observation[] = [];
+      const observations: NodeEvent[] = [];
       client.observe((observation) => observations.push(observation));
       await env.until(() => observations.filter(({ kind }) => kind === 'status').length === 3);
       observations.length = 0;
@@ -271,7 +271,7 @@ describe('the client API', () => {
       fake.node('n2').publishStatus({ leads: 1, groups: { s0: { role: 'follower' } } });
       fake.node('n2').publishStatus({ groups: { c: { role: 'leader' } } });
       await env.pass(100);
-      const observations: Observation[] = [];
+      const observations: NodeEvent[] = [];
       client.observe((observation) => observations.push(observation));
       await env.until(() => observations.length >= 5);
       expect(observations).to.deep.include({

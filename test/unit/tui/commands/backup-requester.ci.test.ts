@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
-import type { CallOptions, Cluster, Receipt } from '../../../../protocol/client/index.js';
+import type { CallOptions, CallResponse, Cluster } from '../../../../protocol/client/index.js';
 import { ConcordError } from '../../../../protocol/errors.js';
 import { BackupRequester } from '../../../../tui/commands/definitions/backup/backup-requester.js';
 import type { CommandCall } from '../../../../tui/connection/command-call.js';
@@ -21,7 +21,7 @@ function createRequester(respond: Respond) {
     const { after_ms = 0, value = null } = respond(argument as Record<string, unknown>, node);
     await sleep(Math.min(after_ms, timeout_ms), undefined, { signal });
     if (after_ms > timeout_ms) throw new ConcordError('TIMEOUT');
-    return { node: 'n1', value } as Receipt;
+    return { node: 'n1', value } as CallResponse;
   };
   const cluster = stub<Cluster>({ admin, leaderOf: () => 'n1', members: [{ id: 'n1', address: '', connected: true }] });
   const call = stub<CommandCall>({

@@ -7,7 +7,7 @@ import { setMaxListeners } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ProbeResponse } from '../../../../protocol/backup/backup-requests.js';
 import { Client } from '../../../../protocol/client/cluster.js';
-import type { Cluster, Receipt } from '../../../../protocol/client/index.js';
+import type { CallResponse, Cluster } from '../../../../protocol/client/index.js';
 import { problemOf } from '../../../../protocol/client/session/calls/call-errors.js';
 import { ConcordError, isUnavailable } from '../../../../protocol/errors.js';
 import type { CommandCall } from '../../../connection/command-call.js';
@@ -74,7 +74,7 @@ export class BackupRequester {
   }
 
   /** Makes the leader write a checkpoint and start an export. Returns null if the Raft group is unavailable. */
-  async beginExport(group: string): Promise<Receipt | null> {
+  async beginExport(group: string): Promise<CallResponse | null> {
     const failureDeadline = new Deadline(this.#call.timeout_ms);
     for (let leader = await this.findLeader(group); leader !== null; leader = await this.findLeader(group)) {
       try {
@@ -214,7 +214,7 @@ export class BackupRequester {
   }
 
   /** Sends a single request, because under steady writes each new one would wait for a newer checkpoint. */
-  #awaitCheckpoint(group: string, node: string | undefined): Promise<Receipt> {
+  #awaitCheckpoint(group: string, node: string | undefined): Promise<CallResponse> {
     const spaceDeadline = new Deadline(this.#call.timeout_ms);
     return this.#request(`${node ?? 'the leader'} to write a checkpoint of ${group}`, { group }, node, async () => {
       const leader = await this.#probe(group, PROBE_TIMEOUT_MS);
@@ -238,7 +238,7 @@ export class BackupRequester {
     argument: object,
     node: string | undefined,
     check: () => Promise<void>,
-  ): Promise<Receipt> {
+  ): Promise<CallResponse> {
     const options = this.#call.callOptions(node, WORK_WAIT_MS_MAX);
     const ended = new AbortController();
     const cancel = () => ended.abort();

@@ -3,7 +3,7 @@
 import { randomBytes } from 'node:crypto';
 import { type FileHandle, open } from 'node:fs/promises';
 import { ConcordError } from '../../../../protocol/errors.js';
-import type { NodeState, SlowState } from '../../../../protocol/schema/node-state.js';
+import type { NodeState, SlowCommand } from '../../../../protocol/schema/node-state.js';
 import { redactSecrets } from '../../../../protocol/secrets/secret-text.js';
 import { escapeHidden } from '../../../../protocol/util/printable.js';
 import { formatLatency } from '../../../format/format.js';
@@ -63,7 +63,7 @@ export const TRACE_COMMANDS = {
       const { namedNode } = call;
       const responses = await queryMembers(call, adminQuery('status', {}));
       const selected = responses.filter(({ id }) => namedNode === undefined || id === namedNode);
-      const rows: (SlowState & { readonly node: string })[] = [];
+      const rows: (SlowCommand & { readonly node: string })[] = [];
       const missingNodes: string[] = [];
       for (const { id: node, response } of selected) {
         if (response instanceof ConcordError && response.code === 'FORBIDDEN') throw response;

@@ -2,7 +2,7 @@
 
 import { listUsers } from '../../../../protocol/client/admin/listings.js';
 import { addSecret, listSecrets } from '../../../../protocol/client/admin/user-secrets.js';
-import type { Receipt } from '../../../../protocol/client/index.js';
+import type { CallResponse } from '../../../../protocol/client/index.js';
 import { ConcordError } from '../../../../protocol/errors.js';
 import type { ResultOf } from '../../../../protocol/schema/operations.js';
 import {
@@ -166,7 +166,7 @@ async function changeUser(
   if (authority !== undefined && action !== 'secret')
     throw new ConcordError('USAGE', `--authority applies only to \`user ${name} secret\``);
   const cluster = await call.cluster();
-  const toUserResult = (receipt: Receipt): UserResult => {
+  const toUserResult = (receipt: CallResponse): UserResult => {
     const [may, secrets] = receipt.value as ResultOf<'user.set'>;
     return { user: name, may: describePermissions(unpackPermissions(may)), secrets, secret: null, authority: null };
   };

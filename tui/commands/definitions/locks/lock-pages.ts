@@ -1,6 +1,6 @@
 /** Reads locks from the cluster, page by page, and decodes the results. */
 import { type LockDetails, readLock, tryNextPage } from '../../../../protocol/client/locks/lock-details.js';
-import type { CallOptions, Cluster, LockMode, Receipt } from '../../../../protocol/client/types.js';
+import type { CallOptions, CallResponse, Cluster, LockMode } from '../../../../protocol/client/types.js';
 import { ConcordError } from '../../../../protocol/errors.js';
 import type { ResultOf } from '../../../../protocol/schema/operations.js';
 import { LOCK_SERVICE, lockModeName } from '../../../../protocol/schema/services/locks.js';
@@ -12,7 +12,7 @@ const PAGE_ROWS_MAX = LOCK_SERVICE.limits.lock_rows_max.value;
 
 /** The combined value of all pages of a listing, and the response metadata of the last page. */
 export interface PagedResult<T> {
-  readonly receipt: Receipt;
+  readonly receipt: CallResponse;
   readonly value: T;
 }
 
@@ -48,7 +48,10 @@ export function findLock(
 }
 
 /** Collects the rows of the first page, and fetches another page as long as the last one was full. */
-async function collectPages<R>(first: Receipt, fetchNext: (rows: R[]) => Promise<Receipt>): Promise<PagedResult<R[]>> {
+async function collectPages<R>(
+  first: CallResponse,
+  fetchNext: (rows: R[]) => Promise<CallResponse>,
+): Promise<PagedResult<R[]>> {
   let receipt = first;
   const rows = [...(first.value as R[])];
   for (let length = rows.length; length === PAGE_ROWS_MAX; ) {

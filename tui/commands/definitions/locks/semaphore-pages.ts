@@ -1,6 +1,6 @@
 /** Reads semaphores from the cluster, page by page, and decodes the results. */
 import { decodeProcesses } from '../../../../protocol/client/locks/lock-details.js';
-import type { CallOptions, Cluster, Receipt } from '../../../../protocol/client/types.js';
+import type { CallOptions, CallResponse, Cluster } from '../../../../protocol/client/types.js';
 import { ConcordError, isUnknownCommand } from '../../../../protocol/errors.js';
 import type { ResultOf } from '../../../../protocol/schema/operations.js';
 import { LOCK_SERVICE } from '../../../../protocol/schema/services/locks.js';
@@ -33,7 +33,7 @@ export async function listSemaphores(cluster: Cluster, glob: string, options: Ca
 
 /** Reads a semaphore with all its holders and waiters. @throws ConcordError NO_SUCH_SEMAPHORE */
 export async function findSemaphore(cluster: Cluster, name: string, options: CallOptions) {
-  let receipt: Receipt;
+  let receipt: CallResponse;
   try {
     receipt = await cluster.read('sem.describe', [name, 0, 0, 0], options);
   } catch (error) {
@@ -69,7 +69,7 @@ function isUnknownRead(error: unknown): boolean {
   return isUnknownCommand(error) || (error instanceof ConcordError && error.details['needs'] === 'operate');
 }
 
-function decodePage({ value }: Receipt) {
+function decodePage({ value }: CallResponse) {
   if (value === null) return undefined;
   const [status, holders, waiters, processes] = value as NonNullable<ResultOf<'sem.describe'>>;
   const processOf = decodeProcesses(processes);

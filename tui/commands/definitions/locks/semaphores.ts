@@ -1,5 +1,5 @@
 /** The commands that list, show, create, acquire and release semaphores. */
-import { type Receipt, WAIT_MS } from '../../../../protocol/client/index.js';
+import { type CallResponse, WAIT_MS } from '../../../../protocol/client/index.js';
 import { ConcordError } from '../../../../protocol/errors.js';
 import type { ResultOf } from '../../../../protocol/schema/operations.js';
 import { ACQUIRE_PERMITS_PARAMS } from '../../../../protocol/schema/services/semaphores.js';
@@ -127,7 +127,7 @@ export const SEMAPHORE_COMMANDS = {
   }),
 } as const;
 
-function toSemaphoreChangeOutcome(receipt: Receipt, name: string) {
+function toSemaphoreChangeOutcome(receipt: CallResponse, name: string) {
   const [limit, free, held] = receipt.value as ResultOf<'sem.set' | 'sem.acquire' | 'sem.release'>;
   return outcomeOf(receipt, { name, limit, free, held });
 }

@@ -19,12 +19,12 @@ import { ack, type Settlement } from '../../../../protocol/client/queues/workers
 import { problemOf } from '../../../../protocol/client/session/calls/call-errors.js';
 import type {
   CallOptions,
+  CallResponse,
   Cluster,
   NackResult,
   PeekOptions,
   ProduceResult,
   QueuedMessage,
-  Receipt,
 } from '../../../../protocol/client/types.js';
 import { decodePlainBody } from '../../../../protocol/encoding/body-value.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
@@ -90,12 +90,12 @@ export async function receiveMessages(
   mode: 'consume' | 'auto-ack' | 'dequeue',
   { n = 1, wait = 0, visibility = 0 }: ConsumeFlags,
   call: CommandCall,
-): Promise<{ readonly receipt: Receipt; readonly bodyById: ReadonlyMap<number, unknown> }> {
+): Promise<{ readonly receipt: CallResponse; readonly bodyById: ReadonlyMap<number, unknown> }> {
   const cluster = await call.cluster();
   const { onError } = call;
   const start_ms = performance.now();
-  let receipt: Receipt | undefined;
-  const onReceipt = (response: Receipt) => {
+  let receipt: CallResponse | undefined;
+  const onReceipt = (response: CallResponse) => {
     receipt = response;
   };
   // The client library requeues unacknowledged messages when the CLI exits.
@@ -103,14 +103,15 @@ export async function receiveMessages(
     cluster
       .queue(queue)
       .consume({ ...call.callOptions(call.node), n, wait_ms, visibility_ms: visibility, onError, onReceipt });
-  const toResult = (response: Receipt, bodyById: ReadonlyMap<number, unknown>) => {
+  const toResult = (response: CallResponse, bodyById: ReadonlyMap<number, unknown>) => {
     if (mode !== 'consume') call.onRemoved?.(() => cluster.queue(queue).produceMany([...bodyById.values()]));
     return { receipt: response, bodyById };
   };
   let messages: { readonly id: number; readonly body: unknown }[];
   if (mode === 'consume') messages = await consume(wait);
   else {
-    const listOf = ({ value }: Receipt) => (mode === 'dequeue' && value ? [value] : (value ?? [])) as StoredMessage[];
+    const listOf = ({ value }: CallResponse) =>
+      (mode === 'dequeue' && value ? [value] : (value ?? [])) as StoredMessage[];
     const options = { ...call.callOptions(call.node, wait), queue, onError };
     try {
       receipt = await (mode === 'dequeue'
@@ -190,7 +191,7 @@ export async function acknowledge(
   const notes: string[] = [];
   const rows: { receipt: string; late: boolean }[] = [];
   const errors: ConcordError[] = [];
-  let lastReceipt: Receipt | undefined;
+  let lastReceipt: CallResponse | undefined;
   for (const [queue, deliveries] of queues) {
     const keys = deliveries.map(({ id, delivery }) => [id, delivery] as const);
     const { receipt, result } = await send(ack(keys, null, jobs), queue, call);

@@ -6,7 +6,7 @@ import {
   type ConcordError,
   connect,
   type Lock,
-  type LockNews,
+  type LockEvent,
 } from '../../../../../protocol/client/index.js';
 import { DirectSession } from '../../../../support/client/direct-session.js';
 import { FakeCluster } from '../../../../support/client/fake-cluster.js';
@@ -22,7 +22,7 @@ describe('client lock events', () => {
   let service: LockState;
   let operator: DirectSession;
   let cluster: Cluster;
-  let events: LockNews[];
+  let events: LockEvent[];
 
   const errorOf = (promise: Promise<unknown>) => env.failure<ConcordError>(promise);
   const pollCount = () => fake.groups.c.executedNames.filter((name) => name === 'lock.news').length;
@@ -206,7 +206,7 @@ describe('client lock events', () => {
 
   it('delivers events to every listener until it unsubscribes', async () => {
     await acquire('k');
-    const otherEvents: LockNews[] = [];
+    const otherEvents: LockEvent[] = [];
     const unsubscribe = cluster.onLockNews((event) => otherEvents.push(event));
     await env.pass(100);
     askToRelease('k');

@@ -10,7 +10,7 @@ import {
   type ConnectOptions,
   connect,
   type Lock,
-  type LockNews,
+  type LockEvent,
 } from '../../../../../protocol/client/index.js';
 import { FakeCluster } from '../../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../../support/client/fake-env.js';
@@ -288,7 +288,7 @@ describe('client lock loss', () => {
   });
 
   it('notifies listeners once per lost lock, even if it was acquired several times', async () => {
-    const events: LockNews[] = [];
+    const events: LockEvent[] = [];
     cluster.onLockNews((item) => events.push(item));
     const context = cluster.lockContext();
     await env.result(context.acquire('a'));

@@ -17,7 +17,7 @@ import { Readable } from 'node:stream';
 import { buffer, text } from 'node:stream/consumers';
 import { expect } from 'chai';
 import type {
-  DescribedFile,
+  FileInfo,
   FileSource,
   FileState,
   Files,
@@ -59,7 +59,7 @@ describe('CLI file commands', () => {
    */
   function createCli(content: () => Iterable<string>, streams?: RawStreams, versions: readonly FileVersion[] = []) {
     const puts: { path: string; bytes: string; ifVersion: number | undefined; copies: string | undefined }[] = [];
-    const attributes = new Map<string, Pick<DescribedFile, 'contentType' | 'metadata'>>();
+    const attributes = new Map<string, Pick<FileInfo, 'contentType' | 'metadata'>>();
     const files: Partial<Files> = {
       stat: async (path) => ({ path, size: 3, ...FILE_STATE, contentType: '', metadata: {}, ...attributes.get(path) }),
       async put(

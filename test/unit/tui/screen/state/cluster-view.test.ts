@@ -1,6 +1,6 @@
 /** Tests the cluster state that the TUI derives from status events: leaders, reachable nodes and stale values. */
 import { expect } from 'chai';
-import type { Observation } from '../../../../../protocol/client/types.js';
+import type { NodeEvent } from '../../../../../protocol/client/types.js';
 import { selectSafety } from '../../../../../tui/screen/state/cluster-safety.js';
 import { selectGroup } from '../../../../../tui/screen/state/group-summaries.js';
 import { selectQueues } from '../../../../../tui/screen/state/queue-rows.js';
@@ -46,7 +46,7 @@ describe('cluster state in the TUI', () => {
   it('drops a removed member only once it has no local process and no other node lists it', () => {
     const members = (...ids: string[]) =>
       ids.map((id) => ({ id, address: addressOf(id), connected: true, leaving: false }));
-    const statusWithoutN3 = (node: string): Observation => ({
+    const statusWithoutN3 = (node: string): NodeEvent => ({
       ...{ kind: 'status', node, whole: false },
       state: { members: members('n1', 'n2') },
     });

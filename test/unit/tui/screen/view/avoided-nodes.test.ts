@@ -1,6 +1,6 @@
 /** Tests how the TUI shows slow and drained nodes: on their cards, in the header and in the event log. */
 import { expect } from 'chai';
-import type { Observation } from '../../../../../protocol/client/types.js';
+import type { NodeEvent } from '../../../../../protocol/client/types.js';
 import type { Avoidance } from '../../../../../protocol/schema/node-state.js';
 import { isIsolated } from '../../../../../tui/screen/state/group-summaries.js';
 import { summarizeHealth } from '../../../../../tui/screen/state/health-summary.js';
@@ -13,7 +13,7 @@ const DRAINED: Avoidance = { drained: true, slow: null };
 const SLOW: Avoidance = { drained: false, slow: { median_ms: 201, tail_ms: 204, others_ms: 2 } };
 
 /** Returns the reports of all nodes, whose cluster map has the given state of n1 at the index `applied`. */
-function reportN1(avoided: Avoidance | undefined, applied: number, leader = 'n1'): Observation[] {
+function reportN1(avoided: Avoidance | undefined, applied: number, leader = 'n1'): NodeEvent[] {
   const members = NODE_IDS.map((id) => ({
     ...{ id, address: addressOf(id), connected: true, leaving: false },
     ...(id === 'n1' && avoided && { avoided }),

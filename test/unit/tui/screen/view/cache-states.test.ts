@@ -1,6 +1,6 @@
 /** Tests the colours of the MESI states, and the display of copies that no cache would serve. */
 import { expect } from 'chai';
-import type { Observation } from '../../../../../protocol/client/types.js';
+import type { NodeEvent } from '../../../../../protocol/client/types.js';
 import type { LineState } from '../../../../../protocol/schema/services/cache.js';
 import { describeEviction } from '../../../../../tui/commands/definitions/cache/cache-summaries.js';
 import { replyRows } from '../../../../../tui/screen/view/output-rows.js';
@@ -9,12 +9,7 @@ import { createCommandContext, FakeCluster, runLine } from '../../../../support/
 import { healthyEvents, okReply } from '../../../../support/tui/fake-cluster.js';
 import { RenderedScreen, type RenderedScreenOptions } from '../../../../support/tui/rendered-screen.js';
 
-function reportCity(
-  node: string,
-  state: LineState,
-  since_ms: number,
-  lease: { has_lease?: boolean } = {},
-): Observation {
+function reportCity(node: string, state: LineState, since_ms: number, lease: { has_lease?: boolean } = {}): NodeEvent {
   const changes = [{ key: 'city', state, version: 1, cause: 'read', since_ms } as const];
   const cache = { modified: 0, exclusive: 0, shared: 0, invalid: 0, hits: 0, misses: 0, changes, ...lease };
   return { kind: 'status', node, whole: false, state: { cache } };
@@ -22,7 +17,7 @@ function reportCity(
 
 describe('the cache panel', () => {
   const screens: RenderedScreen[] = [];
-  const render = (options: Partial<RenderedScreenOptions>, ...reports: Observation[]) => {
+  const render = (options: Partial<RenderedScreenOptions>, ...reports: NodeEvent[]) => {
     const screen = new RenderedScreen({ columns: 120, rows: 40, ...options });
     screens.push(screen);
     return screen.observe(...healthyEvents(), ...reports);
