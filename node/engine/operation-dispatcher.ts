@@ -38,7 +38,8 @@ export class OperationDispatcher {
 
   constructor(services: readonly OperationProvider[]) {
     for (const { declaration, handlers, readers = {} } of services)
-      for (const [name, operation] of Object.entries(declaration.operations))
+      for (const [name, operation] of Object.entries(declaration.operations)) {
+        if (handlers[name] === undefined) throw new Error(`operation ${name} has no handler: logs can contain it`);
         this.#operationsByNumber.set(operation.number, {
           name,
           kind: operation.kind,
@@ -50,6 +51,7 @@ export class OperationDispatcher {
           toFields: operation.argument.toFields,
           readArgument: readers[name],
         });
+      }
   }
 
   find(number: number): Pick<RegisteredOperation, 'kind' | 'since' | 'isUnlogged'> | undefined {
