@@ -9,12 +9,12 @@ import type { QueueLimits } from './core/limits.js';
 import { Flows } from './flows/flows.js';
 import { FinishedTrims } from './history/finished-trims.js';
 import { JobHistory } from './history/job-history.js';
-import { RetentionUpgrade } from './history/retention-upgrade.js';
 import type { MessageLifecycle } from './lifecycle/message-lifecycle.js';
 import { ScheduleRunner } from './schedules/schedule-runner.js';
 import { Schedules } from './schedules/schedules.js';
 import { JobRecords } from './state/job-records.js';
 import { Successors } from './successors/successors.js';
+import { RetentionUpgrade } from './superseded/retention-upgrade.js';
 import { LimiterWindows } from './throttling/limiter-windows.js';
 
 /** Creates the features, and returns those that other services use. */

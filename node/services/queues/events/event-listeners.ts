@@ -1,6 +1,6 @@
 /**
  * Tracks the `queue.listen` commands that wait for job events, and limits how many of them one log entry responds to.
- * Current clients use subscriptions instead, unless the leader runs release 0.2.0.
+ * Only the logs and rows of earlier releases have such commands. Clients use subscriptions.
  */
 import { u32, u53 } from '../../../../protocol/encoding/fields.js';
 import { hasBudget } from '../../../engine/entry-budget.js';
