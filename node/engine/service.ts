@@ -263,7 +263,7 @@ export interface GroupService<D extends ServiceDeclaration = ServiceDeclaration>
   /** The leader computes cron runs, because time zone data can differ between nodes and must not affect a replica. */
   unplannedSchedules?(): Iterable<UnplannedSchedule>;
   /** `time` is the current cluster time, for data that expires without a log entry. */
-  resourceUsage(time: number): GroupResourceUsage;
+  resourceUsage?(time: number): GroupResourceUsage;
 }
 
 export const PENDING: Outcome = { form: 'pending' };

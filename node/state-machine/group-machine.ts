@@ -421,7 +421,7 @@ export class GroupMachine {
       {},
       this.#lanes.resourceUsage(),
       fences.resourceUsage(),
-      ...this.#services.map((service) => service.resourceUsage(time)),
+      ...this.#services.map((service) => service.resourceUsage?.(time)),
     );
   }
 

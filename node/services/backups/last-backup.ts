@@ -1,7 +1,7 @@
 /** Stores the time at which the last complete backup finished. */
 import { encode } from '../../../protocol/encoding/codec.js';
 import { BACKUP_SERVICE } from '../../../protocol/schema/services/backups.js';
-import { type GroupResourceUsage, type GroupService, type Handlers, result } from '../../engine/service.js';
+import { type GroupService, type Handlers, result } from '../../engine/service.js';
 import { numberRow } from '../../engine/tables/stored-table.js';
 import type { Table } from '../../engine/tables/table.js';
 import { numberKey } from '../../engine/tables/table-keys.js';
@@ -28,9 +28,5 @@ export class LastBackup implements GroupService<typeof BACKUP_SERVICE> {
   /** When the last backup finished, as Unix time in ms. 0 if no backup was recorded. */
   get time(): number {
     return this.#table.get(BACKUP_TIME_KEY) ?? 0;
-  }
-
-  resourceUsage(): GroupResourceUsage {
-    return {};
   }
 }

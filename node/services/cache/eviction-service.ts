@@ -3,14 +3,7 @@ import type { FieldsOf } from '../../../protocol/schema/operations.js';
 import { EVICTION_SERVICE } from '../../../protocol/schema/services/evictions.js';
 import { hasBudget } from '../../engine/entry-budget.js';
 import { writeInteger } from '../../engine/fast-codec.js';
-import {
-  type Effects,
-  type GroupResourceUsage,
-  type GroupService,
-  type Handlers,
-  type Position,
-  result,
-} from '../../engine/service.js';
+import { type Effects, type GroupService, type Handlers, type Position, result } from '../../engine/service.js';
 import type { LineArbiter } from './line-arbiter.js';
 
 export class EvictionService implements GroupService<typeof EVICTION_SERVICE> {
@@ -30,10 +23,6 @@ export class EvictionService implements GroupService<typeof EVICTION_SERVICE> {
     const sparedCount = spared.filter((rank) => keys.renewRank(rank)).length;
     this.advance(at, effects);
     return sparedCount;
-  }
-
-  resourceUsage(): GroupResourceUsage {
-    return {};
   }
 
   deadline(): number {

@@ -3,7 +3,7 @@ import { encode } from '../../../protocol/encoding/codec.js';
 import { ELECTION_SERVICE } from '../../../protocol/schema/services/elections.js';
 import type { ChangeFeed } from '../../engine/change-feed.js';
 import { NULL_VALUE } from '../../engine/fast-codec.js';
-import { type GroupResourceUsage, type GroupService, type Handlers, result } from '../../engine/service.js';
+import { type GroupService, type Handlers, result } from '../../engine/service.js';
 import type { ClusterLockService } from './locks.js';
 import type { ClientNameLookup } from './rejections.js';
 
@@ -20,9 +20,5 @@ export class ElectionService implements GroupService<typeof ELECTION_SERVICE> {
         return result(hold ? encode([hold.lock.token, clientOf(hold.owner.session), hold.note]) : NULL_VALUE);
       },
     };
-  }
-
-  resourceUsage(): GroupResourceUsage {
-    return {};
   }
 }

@@ -3,14 +3,7 @@
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { FieldsOf } from '../../../protocol/schema/operations.js';
 import { HOLDER_SERVICE } from '../../../protocol/schema/services/holders.js';
-import {
-  type GroupResourceUsage,
-  type GroupService,
-  type Handlers,
-  type Instant,
-  type Outcome,
-  result,
-} from '../../engine/service.js';
+import { type GroupService, type Handlers, type Instant, type Outcome, result } from '../../engine/service.js';
 import type { SessionService } from '../sessions/sessions.js';
 import type { LockQueries } from './queries.js';
 
@@ -25,10 +18,6 @@ export class HolderService implements GroupService<typeof HOLDER_SERVICE> {
   constructor(locks: LockQueries, sessions: SessionService) {
     this.#locks = locks;
     this.#sessions = sessions;
-  }
-
-  resourceUsage(): GroupResourceUsage {
-    return {};
   }
 
   #describe(argument: FieldsOf<'lock.describe'>, now: Instant): Outcome {

@@ -8,7 +8,6 @@ import { readArgument } from '../../../engine/fast-codec.js';
 import type {
   Command,
   Effects,
-  GroupResourceUsage,
   GroupService,
   Handlers,
   Outcome,
@@ -112,10 +111,6 @@ export class BullMQService implements GroupService<typeof BULLMQ_SERVICE> {
   advance(at: Position, effects: Effects): void {
     if (this.#uploads.hasWork)
       this.jobs.queues.runOnQueue({ name: '', session: 0 }, at, effects, 'marked', () => this.#uploads.advance(at));
-  }
-
-  resourceUsage(): GroupResourceUsage {
-    return {};
   }
 
   #work(argument: FieldsOf<'bullmq.work'>, command: Command, at: Position, effects: Effects): Outcome {

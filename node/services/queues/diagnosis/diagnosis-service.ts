@@ -8,13 +8,7 @@ import {
   type QueueFacts,
 } from '../../../../protocol/schema/services/queues/queue-diagnosis.js';
 import { RULES_V6 } from '../../../engine/rules.js';
-import {
-  type GroupResourceUsage,
-  type GroupService,
-  type Handlers,
-  type Instant,
-  result,
-} from '../../../engine/service.js';
+import { type GroupService, type Handlers, type Instant, result } from '../../../engine/service.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import { failuresOf, STATES } from '../../messages/state-bits.js';
 import { withQueueName } from '../commands/commands.js';
@@ -49,10 +43,6 @@ export class QueueDiagnosisService implements GroupService<typeof QUEUE_DIAGNOSI
     this.#readBullMQFacts = readBullMQFacts;
     this.#queues = queues;
     this.#lifecycle = queues.lifecycle;
-  }
-
-  resourceUsage(): GroupResourceUsage {
-    return {};
   }
 
   #queueFacts(queue: string, { time, date }: Instant): QueueFacts {

@@ -19,7 +19,6 @@ import {
   type Command,
   type CommandPart,
   type Effects,
-  type GroupResourceUsage,
   type GroupService,
   type Handlers,
   type OperationProvider,
@@ -54,10 +53,6 @@ export class QueueBatchService implements GroupService<typeof QUEUE_BATCH_SERVIC
   constructor(queues: ShardQueueService, ...extensions: readonly OperationProvider[]) {
     this.#queues = queues;
     this.#operations = new OperationDispatcher([queues, ...extensions]);
-  }
-
-  resourceUsage(): GroupResourceUsage {
-    return {};
   }
 
   #runAll({ queues, commands }: BatchFields, batch: Command, at: Position, effects: Effects): CommandPart[] {

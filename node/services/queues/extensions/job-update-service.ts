@@ -4,14 +4,7 @@ import { toPairs } from '../../../../protocol/schema/primitives/named-values.js'
 import { JOB_UPDATE_SERVICE, type JobUpdate } from '../../../../protocol/schema/services/queues/job-updates.js';
 import { PRIORITY } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { RULES_V6 } from '../../../engine/rules.js';
-import {
-  type GroupResourceUsage,
-  type GroupService,
-  type Handlers,
-  type Instant,
-  type Outcome,
-  rejection,
-} from '../../../engine/service.js';
+import { type GroupService, type Handlers, type Instant, type Outcome, rejection } from '../../../engine/service.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import { isUnconfirmed, STATES, stateOf } from '../../messages/state-bits.js';
 import {
@@ -51,10 +44,6 @@ export class JobUpdateService implements GroupService<typeof JOB_UPDATE_SERVICE>
       ),
       'queue.logs': withQueueName((fields, queue, now) => this.#readLog(fields, queue, now)),
     };
-  }
-
-  resourceUsage(): GroupResourceUsage {
-    return {};
   }
 
   #checkJobExists(verb: string, queue: string, id: number, at: Instant): Outcome | undefined {

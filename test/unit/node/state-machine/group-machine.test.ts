@@ -155,7 +155,6 @@ describe('Raft group state machine', () => {
           return PENDING;
         },
       },
-      resourceUsage: () => ({}),
     };
     const s0 = new TestReplica(new GroupMachine('s0', new Tables(), [misbehavingService], undefined));
     expect(s0.run(SESSION_A, 1, 'queue.dequeue', [0])).to.deep.include({ outcome: PENDING, settled: [] });
