@@ -16,7 +16,6 @@ const PROGRAMS = [
   'tui/main.ts',
   'tui/supervisor/supervisor-main.ts',
   'tui/tools/bench/load/load-main.ts',
-  'tui/tools/bench/compare/servers-main.ts',
   'tui/tools/with-lock/watchdog-main.ts',
   'node/storage/store-worker.ts',
   'node/storage/store-probe.ts',

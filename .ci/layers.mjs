@@ -77,7 +77,7 @@ export const LAYERS = {
   'tui/commands': ['runtime', 'parser', 'definitions'],
   'tui/screen': ['*', 'view recording', 'state', 'browser editor'],
   'tui/tools': ['drill dashboard doctor gateway import with-lock bench', 'batch'],
-  'tui/tools/bench': ['*', 'compare', 'load', 'measurement', 'drivers'],
+  'tui/tools/bench': ['*', 'load', 'measurement'],
 };
 
 /**

@@ -2,7 +2,6 @@
 import { constants } from 'node:os';
 import { Command, CommanderError, InvalidArgumentError } from 'commander';
 import { createDeferred, onSignals } from '../../tui/platform/control-flow.js';
-import { orderOfRound } from '../../tui/tools/bench/compare/interleaved-runs.js';
 import { parsePositiveInteger } from '../support/command-line.js';
 
 /** With a shorter run, a worker could receive its whole backlog in one response. */
@@ -33,15 +32,21 @@ export async function runAndExit(compare: () => Promise<number>): Promise<never>
   }
 }
 
-/** Measures every system once per run, and returns each system's results. */
+/**
+ * Measures every system once per run, and returns each system's results. Each run begins with the next system, because
+ * the first or the last place can favour a server.
+ */
 export async function measureInTurns<Id extends string, T>(
   systems: readonly Id[],
   runs: number,
   measure: (system: Id, run: number) => Promise<T>,
 ): Promise<Record<Id, T[]>> {
   const results = Object.fromEntries(systems.map((system) => [system, [] as T[]])) as Record<Id, T[]>;
-  for (let run = 0; run < runs; run++)
-    for (const system of orderOfRound(systems, run + 1)) results[system].push(await measure(system, run));
+  for (let run = 0; run < runs; run++) {
+    const first = run % systems.length;
+    for (const system of [...systems.slice(first), ...systems.slice(0, first)])
+      results[system].push(await measure(system, run));
+  }
   return results;
 }
 

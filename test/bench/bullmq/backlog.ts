@@ -2,11 +2,11 @@
 import { randomBytes } from 'node:crypto';
 import { type BackendFactory, type ConnectionOptions, createRedisBackend, Queue } from 'bullmq';
 import { createBullMQBackend } from '../../../protocol/client/adapters/bullmq.js';
-import { ServerProcesses } from '../../../tui/tools/bench/compare/server-processes.js';
 import { readRssAnon } from '../../../tui/tools/bench/measurement/proc.js';
 import { formatCount, formatMib, MIB } from '../../soak/measurements.js';
 import { TestCluster } from '../../support/processes/cluster.js';
 import { startRedis } from '../../support/processes/redis.js';
+import { ServerProcesses } from '../../support/processes/server-processes.js';
 import { formatMarkdownTable } from '../../support/report.js';
 import { reportOutcome, watchForInterruption } from '../comparisons.js';
 

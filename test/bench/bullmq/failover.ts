@@ -4,9 +4,9 @@ import { type BackendFactory, type ConnectionOptions, createRedisBackend, Queue,
 import { createBullMQBackend } from '../../../protocol/client/adapters/bullmq.js';
 import { pollUntil } from '../../../tui/platform/control-flow.js';
 import { startTestCluster } from '../../../tui/testing.js';
-import { ServerProcesses } from '../../../tui/tools/bench/compare/server-processes.js';
 import { median } from '../../../tui/tools/bench/measurement/results.js';
 import { PRIMARY_NAME, SYNC_EVERY_WRITE, startRedis, startSentinels } from '../../support/processes/redis.js';
+import { ServerProcesses } from '../../support/processes/server-processes.js';
 import { formatMarkdownTable } from '../../support/report.js';
 import { reportOutcome, watchForInterruption } from '../comparisons.js';
 

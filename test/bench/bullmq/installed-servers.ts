@@ -1,6 +1,7 @@
 /** Detects the optional servers, Redis and PostgreSQL, and leaves out the systems whose server is missing. */
-import { detectServerVersion } from '../../../tui/tools/bench/compare/server-host.js';
+
 import { REDIS_PROGRAM } from '../../support/processes/redis.js';
+import { detectServerVersion } from '../../support/processes/server-processes.js';
 import { readPostgresVersion } from './postgres-servers.js';
 import type { SystemId } from './systems.js';
 

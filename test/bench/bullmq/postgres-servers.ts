@@ -11,7 +11,7 @@ import { DEFAULT_SCHEMA, type PgPool, type PgPoolConfig, runMigrations } from 'b
 import { parseAddress } from '../../../protocol/platform/address.js';
 import { pollUntil, tryOr } from '../../../tui/platform/control-flow.js';
 import { findFreeAddresses } from '../../../tui/supervisor/ports.js';
-import { detectServerVersion } from '../../../tui/tools/bench/compare/server-host.js';
+import { detectServerVersion } from '../../support/processes/server-processes.js';
 
 /** The `pg` package has no type declarations. */
 const { Pool } = createRequire(import.meta.url)('pg') as { Pool: new (config: PgPoolConfig) => PgPool & EventEmitter };

@@ -1,9 +1,9 @@
 /** Measures the selected loads on each system, and formats the results as the tables of the benchmark page. */
 import { withTimeout } from '../../../tui/platform/control-flow.js';
-import { findEtcdLeader } from '../../../tui/tools/bench/drivers/etcd.js';
 import { median } from '../../../tui/tools/bench/measurement/results.js';
 import { GatewayProcess } from '../../support/processes/gateway.js';
 import { formatMarkdownTable } from '../../support/report.js';
+import { findEtcdLeader } from '../compare/etcd.js';
 import { formatMeasurement, formatRatio, measureInTurns } from '../comparisons.js';
 import { connectClient, SYSTEMS, type System, type Target } from './clients.js';
 import { CandidateProcesses } from './elections.js';

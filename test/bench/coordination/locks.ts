@@ -2,7 +2,7 @@
 import { connect as connectHttp2 } from 'node:http2';
 import { setImmediate as nextCallback } from 'node:timers/promises';
 import { connect } from '../../../protocol/client/index.js';
-import { callEtcd, encodeFieldHeader, findEtcdLeader } from '../../../tui/tools/bench/drivers/etcd.js';
+import { callEtcd, encodeFieldHeader, findEtcdLeader } from '../compare/etcd.js';
 import type { Target } from './clients.js';
 
 export interface LockClient {

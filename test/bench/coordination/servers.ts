@@ -1,10 +1,9 @@
 /** Starts and stops the servers of the comparison, all on loopback. */
 import { startTestCluster, type TestCluster } from '../../../tui/testing.js';
-import { detectServerVersion } from '../../../tui/tools/bench/compare/server-host.js';
-import { ServerProcesses } from '../../../tui/tools/bench/compare/server-processes.js';
-import { findEtcdLeader } from '../../../tui/tools/bench/drivers/etcd.js';
-import { OTHER_SERVERS } from '../../../tui/tools/bench/drivers/servers.js';
 import { NATS_SERVER } from '../../support/processes/nats.js';
+import { detectServerVersion, ServerProcesses } from '../../support/processes/server-processes.js';
+import { findEtcdLeader } from '../compare/etcd.js';
+import { OTHER_SERVERS } from '../compare/servers.js';
 
 export type PeerId = 'redis' | 'etcd' | 'nats';
 /** The client addresses of each server. A server that no selected load needs has none. */

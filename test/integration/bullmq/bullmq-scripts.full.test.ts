@@ -3,12 +3,12 @@ import * as library from 'bullmq';
 import { expect } from 'chai';
 import { createBullMQBackend } from '../../../protocol/client/adapters/bullmq.js';
 import { startTestCluster, type TestCluster } from '../../../tui/testing.js';
-import { ServerProcesses } from '../../../tui/tools/bench/compare/server-processes.js';
 import { HOUR_MS, namesOf, ScenarioApp } from '../../support/client/bullmq/scenario.js';
 import { hasRedis } from '../../support/client/bullmq/servers.js';
 import { describeIf } from '../../support/conditional-tests.js';
 import { ChildProgram } from '../../support/processes/program.js';
 import { startRedis } from '../../support/processes/redis.js';
+import { ServerProcesses } from '../../support/processes/server-processes.js';
 import { until } from '../../support/until.js';
 
 const USES_REDIS = process.env['BACKEND'] === 'redis';

@@ -1,11 +1,10 @@
 /** Tests `concord bench` as a process, with short loads. */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
-import { mkdtempSync, readdirSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readdirSync, realpathSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { startTestCluster, type TestCluster } from '../../../tui/testing.js';
-import { describeIf, LINUX } from '../../support/conditional-tests.js';
 import { until } from '../../support/processes/local-cluster.js';
 import { findProcesses, inspectProcess } from '../../support/processes/process-table.js';
 import { CLI_PROGRAM } from '../../support/processes/programs.js';
@@ -24,8 +23,8 @@ interface OutputListeners {
 }
 
 /** Runs `concord bench` until it exits. */
-function runBench(args: readonly string[], listeners: OutputListeners = {}, env = process.env): Promise<BenchOutput> {
-  const child = spawn(process.execPath, [CLI_PROGRAM, 'bench', ...args], { env, stdio: ['ignore', 'pipe', 'pipe'] });
+function runBench(args: readonly string[], listeners: OutputListeners = {}): Promise<BenchOutput> {
+  const child = spawn(process.execPath, [CLI_PROGRAM, 'bench', ...args], { stdio: ['ignore', 'pipe', 'pipe'] });
   let out = '';
   let err = '';
   child.stdout.on('data', (chunk) => {
@@ -58,15 +57,6 @@ function isAlive(pid: number): boolean {
   return inspectProcess(pid) !== undefined;
 }
 
-/** A `redis-server` that acknowledges every command. Each command of the benchmark contains one asterisk. */
-const MOCK_REDIS = `#!${process.execPath}
-if (process.argv.includes('--version')) console.log('1.2.3');
-else require('net').createServer((socket) => {
-  socket.on('data', (chunk) => socket.write('+OK\\r\\n'.repeat(String(chunk).split('*').length - 1)));
-  socket.on('error', () => {});
-}).listen(process.argv[process.argv.indexOf('--port') + 1], '127.0.0.1');
-`;
-
 const NODE_IDS = ['n1', 'n2', 'n3'];
 
 describe('concord bench', function () {
@@ -87,7 +77,7 @@ describe('concord bench', function () {
   });
 
   it('runs the queue benchmark at each in-flight depth on a temporary cluster and leaves no files', async () => {
-    const args = ['--in-flight', '1,32', '--clients', '2', '--seconds', '0.2', '--size', '100', '--profile'];
+    const args = ['--in-flight', '1,32', '--clients', '2', '--seconds', '0.2', '--size', '100'];
     const { code, out, err } = await runBench(['queue', ...args]);
     expect(code, err).to.equal(0);
     const lines = out.split('\n');
@@ -95,7 +85,6 @@ describe('concord bench', function () {
     expect(lines[1]).to.match(/^in flight +commands\/s +p50 ms/);
     expect(lines[2]).to.match(/^ +1 +[1-9]\d* /);
     expect(lines[3]).to.match(/^ +32 +[1-9]\d* /);
-    expect(out).to.match(/^ +32 +follower n\d .*\d$/m);
     expect(readdirSync(home)).to.deep.equal([]);
   });
 
@@ -119,53 +108,11 @@ describe('concord bench', function () {
     expect(readdirSync(home)).to.deep.equal([]);
   });
 
-  it('reports each node in the idle benchmark and leaves no files', async () => {
-    const { code, out } = await runBench(['idle', '--rest', '1', '--seconds', '1', '--json']);
-    expect(code).to.equal(0);
-    const [measurements] = parseResults(out);
-    expect(measurements?.['cpu_percent_of']).to.have.all.keys(NODE_IDS);
-    expect(measurements?.['cpu_percent']).to.be.at.least(0);
-    if (process.platform === 'linux') expect(measurements?.['rss_anon_bytes']).to.have.all.keys(NODE_IDS);
-    expect(readdirSync(home)).to.deep.equal([]);
-  });
-
-  // The tests replace PATH, in which the supervisor needs `ps` on other platforms.
-  describeIf(LINUX, 'compare', () => {
-    /** Runs `bench compare` with a mock as the only other server. */
-    function runComparison(...args: string[]): Promise<BenchOutput> {
-      writeFileSync(join(home, 'redis-server'), MOCK_REDIS, { mode: 0o755 });
-      const load = ['--runs', '1', '--seconds', '0.2', '--in-flight', '1', '--timeout', '30s', '--json', ...args];
-      return runBench(['compare', ...load], {}, { ...process.env, PATH: home });
-    }
-
-    it('measures both enqueues and puts on Concord, up to the largest cache value', async () => {
-      const { code, out, err } = await runComparison('--size', '899995');
-      expect(code, out + err).to.equal(0);
-      const rows = parseResults(out).map(({ server, command, workload, durable }) => [
-        server,
-        command,
-        workload,
-        durable,
-      ]);
-      expect(rows).to.deep.equal([
-        ['Concord', 'enqueue', 'enqueue', 'majority'],
-        ['Concord-KV', 'set', 'put', 'majority'],
-        ['Redis', 'SET', 'put', 'memory'],
-      ]);
-    });
-
-    it('skips the puts on Concord if --size exceeds the limit of a cache value', async () => {
-      const { out, err } = await runComparison('--size', '899996');
-      expect(parseResults(out).map(({ server }) => server)).to.deep.equal(['Concord', 'Redis']);
-      expect(err).to.contain('skipping Concord-KV');
-    });
-  });
-
   it('starts the nodes of its temporary cluster with the shard count of --shards', async () => {
     let processes = '';
-    await runBench(['idle', '--shards', '3'], {
+    await runBench(['read', '--shards', '3'], {
       onStderr(text, child) {
-        if (!text.includes('to settle')) return;
+        if (!text.includes('64 in flight')) return;
         processes = execFileSync('ps', ['-Awwo', 'args'], { encoding: 'utf8' });
         child.kill('SIGINT');
       },

@@ -1,6 +1,6 @@
 /** Describes a cluster of three NATS servers with JetStream, all on loopback. */
 import { parseAddress } from '../../../protocol/platform/address.js';
-import type { ServerLaunchSpec } from '../../../tui/tools/bench/drivers/servers.js';
+import type { InstallableServer } from './server-processes.js';
 
 export const NATS_SERVER = {
   id: 'nats',
@@ -20,4 +20,4 @@ export const NATS_SERVER = {
     ];
     return { args };
   },
-} as const satisfies ServerLaunchSpec & { versionCommand: readonly string[]; debianPackage: string };
+} as const satisfies InstallableServer;

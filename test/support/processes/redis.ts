@@ -2,7 +2,7 @@
 import { Redis } from 'ioredis';
 import { parseAddress } from '../../../protocol/platform/address.js';
 import { pollUntil } from '../../../tui/platform/control-flow.js';
-import type { ServerProcesses } from '../../../tui/tools/bench/compare/server-processes.js';
+import type { ServerProcesses } from './server-processes.js';
 
 export const REDIS_PROGRAM = 'redis-server';
 export const SYNC_EVERY_WRITE = ['--appendonly', 'yes', '--appendfsync', 'always'];

@@ -7,10 +7,8 @@ import { createLoginEnv } from '../../config/login.js';
 import { EXIT, exitCodeOf } from '../../line-mode/exit-code.js';
 import type { OutputWriter } from '../../line-mode/output-writer.js';
 import { benchCache } from './cache.js';
-import { benchCompare } from './compare/compare.js';
 import { benchFailover } from './failover.js';
 import { benchFiles } from './files.js';
-import { benchIdle } from './idle.js';
 import { runLoadProcess } from './load/load-process.js';
 import { type BenchKind, type BenchOptions, resolveBenchOptions } from './load/options.js';
 import { type BenchTarget, openBenchTarget } from './load/target.js';
@@ -42,17 +40,15 @@ export async function runBenchmark(
     onProgress: (text) => void messageWriter.writeLine(text),
   };
   let error: unknown = null;
-  let profile = false;
   try {
     const settings = resolveBenchOptions(kind, options);
-    profile = settings.profile;
     // Load the credentials before any progress is printed, so that an invalid secret produces only one line.
     if (options.connect.length > 0) createLoginEnv(options.login);
     await runOnTarget(kind, options, settings, signal, reporter);
   } catch (caught) {
     error = caught;
   }
-  if (!options.json) await out.writeLine(formatBenchReport(results, profile));
+  if (!options.json) await out.writeLine(formatBenchReport(results));
   if (error === null) return results.some((result) => 'errors' in result && result.errors > 0) ? EXIT.failed : EXIT.ok;
   const reply = errorReply(command, error, null, options.place);
   await (options.json ? out.writeLine(renderJson(reply)) : messageWriter.writeLine(renderText(reply, null)));
@@ -76,9 +72,6 @@ async function runOnTarget(
       case 'lock':
         await benchLoad(kind, target, options.timeout, settings, signal, reporter);
         break;
-      case 'compare':
-        await benchCompare(target, options.timeout, settings, signal, reporter);
-        break;
       case 'cache':
         reporter.onProgress('measuring cache hits, writes and misses');
         await benchCache(target, settings, signal, reporter.onResult);
@@ -94,12 +87,6 @@ async function runOnTarget(
       case 'failover':
         reporter.onProgress(`running ${settings.trials} trials each of killing and pausing the leader`);
         await benchFailover(target, settings.trials, signal, reporter.onResult);
-        break;
-      case 'idle':
-        reporter.onProgress(
-          `waiting ${settings.rest} s for the cluster to settle, then measuring for ${settings.seconds} s`,
-        );
-        reporter.onResult(await benchIdle(target, settings, signal));
         break;
     }
   } finally {

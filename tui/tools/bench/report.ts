@@ -2,19 +2,14 @@
 import { ownValue } from '../../../protocol/util/records.js';
 import { formatSize } from '../../format/format.js';
 import { formatTable, type TableRow } from '../../format/table.js';
-import { formatComparison } from './compare/report.js';
 import {
   type BenchResult,
   type BenchStepResult,
-  CPU_BUDGET_US,
-  type CpuByProcess,
   type FailoverResult,
   type FileBenchResult,
   formatErrorCounts,
-  type IdleResult,
   type LoadResult,
   roundForDisplay,
-  type ServerComparison,
 } from './measurement/results.js';
 
 const MEGABYTE = 2 ** 20;
@@ -33,8 +28,8 @@ const STEP_LABELS: ReadonlyMap<string, string> = new Map([
   ['enqueues, beside it', 'enqueues, for comparison'],
 ]);
 
-/** Formats the results of one kind of benchmark. `profile` adds a comparison of CPU time with its budget. */
-export function formatBenchReport(results: readonly BenchResult[], profile: boolean): string {
+/** Formats the results of one kind of benchmark. */
+export function formatBenchReport(results: readonly BenchResult[]): string {
   const [first] = results;
   switch (first?.bench) {
     case undefined:
@@ -46,16 +41,12 @@ export function formatBenchReport(results: readonly BenchResult[], profile: bool
       return formatSteps(results as readonly BenchStepResult[]);
     case 'file':
       return formatFiles(results as readonly FileBenchResult[]);
-    case 'compare':
-      return formatComparison(results as readonly ServerComparison[]);
-    case 'idle':
-      return formatIdle(first as IdleResult);
     default:
-      return formatLoad(results as readonly LoadResult[], profile);
+      return formatLoad(results as readonly LoadResult[]);
   }
 }
 
-function formatLoad(results: readonly LoadResult[], profile: boolean): string {
+function formatLoad(results: readonly LoadResult[]): string {
   return [
     ...formatHeader(results),
     formatTable(results.map(toSpeedRow)),
@@ -63,9 +54,6 @@ function formatLoad(results: readonly LoadResult[], profile: boolean): string {
     'CPU time per command (us), CPU use (cores) and memory',
     formatTable(results.map(toCostRow)),
     ...formatWarnings(results),
-    ...(profile
-      ? ['', 'CPU time per command (us), compared with the budget', formatTable(results.flatMap(toProfileRows))]
-      : []),
   ].join('\n');
 }
 
@@ -125,31 +113,6 @@ function formatWarnings(results: readonly LoadResult[]): string[] {
   return notes;
 }
 
-/** Returns a row of CPU time for each process, and a row for their total. */
-function toProfileRows({ in_flight, leader, cpu_us, cpu_user_us, cpu_system_us, budget_us }: LoadResult): TableRow[] {
-  const row = (process: string, select: (cpu: CpuByProcess) => number | null, budget: number): TableRow => {
-    const us = select(cpu_us);
-    const [user, system] = [select(cpu_user_us), select(cpu_system_us)];
-    return {
-      'in flight': in_flight,
-      process,
-      us: us === null ? null : roundForDisplay(us),
-      budget,
-      user: user === null ? null : roundForDisplay(user),
-      system: system === null ? null : roundForDisplay(system),
-    };
-  };
-  const followers = Object.keys(cpu_us.followers);
-  const sumCpu = ({ client, leader, followers }: CpuByProcess) =>
-    leader === null ? null : Object.values(followers).reduce((sum, us) => sum + us, client + leader);
-  return [
-    row('client', ({ client }) => client, budget_us.client),
-    row(`leader ${leader ?? ''}`.trim(), (cpu) => cpu.leader, budget_us.leader),
-    ...followers.map((id) => row(`follower ${id}`, (cpu) => ownValue(cpu.followers, id) ?? null, budget_us.follower)),
-    row('together', sumCpu, CPU_BUDGET_US.client + CPU_BUDGET_US.leader + followers.length * CPU_BUDGET_US.follower),
-  ];
-}
-
 function formatFailover(results: readonly FailoverResult[]): string {
   const row = (result: FailoverResult): TableRow => ({
     leader: result.fault === 'kill' ? 'killed' : 'paused',
@@ -198,24 +161,4 @@ function formatFiles(results: readonly FileBenchResult[]): string {
     'load avg': [result.load_before, result.load_after].map(roundForDisplay),
   });
   return formatTable(results.map(row));
-}
-
-function formatIdle(result: IdleResult): string {
-  const { rest, seconds, cpu_percent, cpu_percent_of, rss_anon_bytes, syncs_per_s, other_cores, elections } = result;
-  const nodes = [...new Set([...Object.keys(cpu_percent_of), ...Object.keys(syncs_per_s)])].sort();
-  const rows = nodes.map((node) => {
-    const bytes = ownValue(rss_anon_bytes, node);
-    return {
-      node,
-      'CPU % of a core': ownValue(cpu_percent_of, node) ?? null,
-      'RssAnon MB': bytes === undefined ? null : roundForDisplay(bytes / MEGABYTE),
-      'syncs/s': ownValue(syncs_per_s, node) ?? null,
-    };
-  });
-  return [
-    `idle cluster, measured for ${roundForDisplay(seconds)} s after settling for ${rest} s`,
-    formatTable(rows),
-    `total CPU ${cpu_percent ?? '-'} % of one core; elections ${elections}; other processes ${other_cores ?? '-'} cores`,
-    ...(result.interrupted ? ['! the measurement was interrupted'] : []),
-  ].join('\n');
 }

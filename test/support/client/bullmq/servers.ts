@@ -3,9 +3,9 @@ import type * as BullMQ from 'bullmq';
 import { Redis } from 'ioredis';
 import { createBullMQBackend } from '../../../../protocol/client/adapters/bullmq.js';
 import { startTestCluster } from '../../../../tui/testing.js';
-import { ServerProcesses } from '../../../../tui/tools/bench/compare/server-processes.js';
 import { canRun } from '../../conditional-tests.js';
 import { REDIS_PROGRAM, startRedis as startRedisServer } from '../../processes/redis.js';
+import { ServerProcesses } from '../../processes/server-processes.js';
 import type { Backend } from './scenario.js';
 
 export interface Server extends AsyncDisposable {

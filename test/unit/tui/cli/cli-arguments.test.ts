@@ -172,7 +172,6 @@ describe('concord command line', () => {
       '--json',
       '--clients',
       '2',
-      '--profile',
       '--slow-disk',
       '2ms',
       '--queues',
@@ -180,13 +179,13 @@ describe('concord command line', () => {
     ];
     const { action, commandLines, options } = await runCli(...queue);
     expect([action, commandLines]).to.deep.equal(['bench', ['queue']]);
-    const benchOptions = { inFlight: [1, 64], clients: 2, profile: true, slowDisk: 2, queues: 16 };
+    const benchOptions = { inFlight: [1, 64], clients: 2, slowDisk: 2, queues: 16 };
     expect(options).to.deep.equal({ ...DEFAULT_OPTIONS, json: true, ...benchOptions });
     expect((await runCli('bench', 'failover', '--trials', '3')).options).to.deep.equal({
       ...DEFAULT_OPTIONS,
       trials: 3,
     });
-    expect((await runCli('bench', 'idle', '--seconds', '3')).commandLines).to.deep.equal(['idle']);
+    expect((await runCli('bench', 'cache', '--seconds', '3')).commandLines).to.deep.equal(['cache']);
     expect((await runCli('--connect', 'a:1', 'bench', 'queue')).options).to.deep.equal({
       ...DEFAULT_OPTIONS,
       connect: ['a:1'],
@@ -272,7 +271,7 @@ describe('concord command line', () => {
       ['bench', 'queue', '--in-flight', '1,x'],
       ['bench', 'queue', '--seconds', '0'],
       ['bench', 'queue', '--slow-disk', '0'],
-      ['bench', 'idle', '--in-flight', '1'],
+      ['bench', 'cache', '--in-flight', '1'],
       ['run'],
       ['with-lock'],
       ['with-lock', 'build'],
@@ -289,7 +288,7 @@ describe('concord command line', () => {
       ['down', 'n1'],
       ['up', 'n1'],
       ['dashboard', 'n1'],
-      ['bench', 'idle', 'n1'],
+      ['bench', 'cache', 'n1'],
       ['run', 'a.yaml', '--set', '5=n'],
       ['run', 'a.yaml', '--set', 'n=hex:0'],
     ]) {

@@ -2,11 +2,9 @@
 import { connect } from '../../../../protocol/client/index.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
 import { serializeError } from '../../../supervisor/ipc.js';
-import { createQuorumWriter } from '../drivers/concord.js';
-import type { OtherServerId } from '../drivers/servers.js';
-import { type MonitoredCluster, measureWorkload } from '../measurement/measure.js';
+import { measureWorkload } from '../measurement/measure.js';
 import { sampleLoadAverage, summarizeLoad } from '../measurement/results.js';
-import { createInterruptedError, type LoadKind, type Workload } from '../measurement/workload.js';
+import { createInterruptedError } from '../measurement/workload.js';
 import type { FromLoadProcess, LoadRequest, ToLoadProcess } from './load-process.js';
 import { createWorkload } from './workloads.js';
 
@@ -23,23 +21,19 @@ process.on('message', (message: ToLoadProcess) => {
 // The parent process is gone, so the results have no receiver.
 process.on('disconnect', () => process.exit(1));
 
-interface Closable {
-  close(): void | Promise<void>;
-}
-
-interface PreparedLoad {
-  readonly cluster: MonitoredCluster['cluster'];
-  readonly workload: Workload;
-}
-
 async function measureAllDepths(request: LoadRequest, signal: AbortSignal): Promise<void> {
-  const { kind, slow_disk_ms, size, names, queues, seconds } = request;
-  const connections: Closable[] = [];
+  const { kind, nodes, secret, timeout_ms, slow_disk_ms, size, names, queues, seconds } = request;
+  const connections: Cluster[] = [];
+  const openClient = async () => {
+    const connection = await connect({ nodes, timeout_ms, ...(secret !== undefined && { secret }) });
+    connections.push(connection);
+    return connection;
+  };
   try {
-    const isConcord = kind === 'queue' || kind === 'read' || kind === 'lock' || kind === 'put';
-    const { cluster, workload } = await (isConcord
-      ? prepareConcordLoad(kind, request, connections)
-      : prepareOtherServerLoad(kind, request, connections));
+    const cluster = await openClient();
+    const clients: Cluster[] = [];
+    while (clients.length < request.clients) clients.push(await openClient());
+    const workload = createWorkload(kind, clients, request);
     const monitored = { cluster, pids: new Map(Object.entries(request.pids)) };
     await workload.prepare?.();
     try {
@@ -59,38 +53,6 @@ async function measureAllDepths(request: LoadRequest, signal: AbortSignal): Prom
   } finally {
     await Promise.all(connections.map((connection) => connection.close()));
   }
-}
-
-async function prepareConcordLoad(
-  kind: LoadKind | 'put',
-  request: LoadRequest,
-  connections: Closable[],
-): Promise<PreparedLoad> {
-  const { nodes, secret, timeout_ms } = request;
-  const openClient = async () => {
-    const connection = await connect({ nodes, timeout_ms, ...(secret !== undefined && { secret }) });
-    connections.push(connection);
-    return connection;
-  };
-  const cluster = await openClient();
-  const clients: Cluster[] = [];
-  while (clients.length < request.clients) clients.push(await openClient());
-  if (kind !== 'put') return { cluster, workload: createWorkload(kind, clients, request) };
-  const { WriteWorkload } = await import('./write-workload.js');
-  const writers = clients.map((client) => createQuorumWriter(client, request.size));
-  return { cluster, workload: new WriteWorkload(writers, request.size) };
-}
-
-async function prepareOtherServerLoad(
-  server: OtherServerId,
-  request: LoadRequest,
-  connections: Closable[],
-): Promise<PreparedLoad> {
-  // Imported lazily, because only `bench compare` needs the drivers for other servers.
-  const { STUB_CLUSTER, WriteWorkload, connectWriters } = await import('./write-workload.js');
-  const writers = await connectWriters(server, request.nodes, request);
-  connections.push(...writers);
-  return { cluster: STUB_CLUSTER, workload: new WriteWorkload(writers, request.size) };
 }
 
 function send(message: FromLoadProcess): void {

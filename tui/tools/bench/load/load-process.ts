@@ -3,15 +3,13 @@ import { fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { ConcordError } from '../../../../protocol/errors.js';
 import { deserializeError, type SerializedError } from '../../../supervisor/ipc.js';
-import type { OtherServerId } from '../drivers/servers.js';
 import type { LoadResult } from '../measurement/results.js';
 import type { LoadKind } from '../measurement/workload.js';
 import type { LoadParameters } from './workloads.js';
 
 /** What to measure. This is the first message that the load generator process receives. */
 export interface LoadRequest extends LoadParameters {
-  /** The kind of load on Concord, or the other server that `bench compare` writes to. */
-  readonly kind: LoadKind | 'put' | OtherServerId;
+  readonly kind: LoadKind;
   readonly nodes: readonly string[];
   readonly secret: string | undefined;
   readonly timeout_ms: number;

@@ -9,7 +9,7 @@ import { addGlobalOptions, type GlobalOptions } from '../../../config/global-opt
 import { parseDuration } from '../../../syntax/value.js';
 import { type LoadParameters, READ_BENCH_QUEUE_LENGTH } from './workloads.js';
 
-export const BENCH_KINDS = ['queue', 'read', 'lock', 'cache', 'work', 'file', 'failover', 'idle', 'compare'] as const;
+export const BENCH_KINDS = ['queue', 'read', 'lock', 'cache', 'work', 'file', 'failover'] as const;
 export type BenchKind = (typeof BENCH_KINDS)[number];
 
 /** The options of all benchmarks. Each benchmark uses only those that apply to it. */
@@ -18,19 +18,13 @@ export interface BenchOptions extends LoadParameters {
   readonly inFlight: readonly number[];
   /** Duration of each measurement, excluding the warm-up. */
   readonly seconds: number;
-  /** Seconds for which the cluster is left idle before it is measured. */
-  readonly rest: number;
   /** Number of connections, each with its own session. */
   readonly clients: number;
-  /** If true, the report compares the CPU time of each process with its budget. */
-  readonly profile: boolean;
   /** The injected minimum duration of a disk sync, in ms; 0 if the disk is not slowed. */
   readonly slowDisk: number;
   readonly trials: number;
   /** Number of small files that `bench file` writes. */
   readonly files: number;
-  /** Number of runs per server in `bench compare`. */
-  readonly runs: number;
   /** Number of shards of the temporary cluster. */
   readonly shards: number;
 }
@@ -41,13 +35,10 @@ const LOAD_DEFAULTS: BenchOptions = {
   names: 0,
   queues: 1,
   seconds: 10,
-  rest: 120,
   clients: 8,
-  profile: false,
   slowDisk: 0,
   trials: 10,
   files: 0,
-  runs: 0,
   shards: SHARDS_DEFAULT,
 };
 
@@ -59,15 +50,12 @@ export const BENCH_DEFAULTS: Readonly<Record<BenchKind, BenchOptions>> = {
   work: { ...LOAD_DEFAULTS, seconds: 3 },
   file: { ...LOAD_DEFAULTS, size: 256 << 20, files: 10_000 },
   failover: LOAD_DEFAULTS,
-  idle: { ...LOAD_DEFAULTS, seconds: 20 },
-  compare: { ...LOAD_DEFAULTS, inFlight: [1, 64, 512], seconds: 3, runs: 3 },
 };
 
-const CLIENTS_MAX = 64;
+export const CLIENTS_MAX = 64;
 const SECONDS_MAX = 3600;
 const IN_FLIGHT_VALUES_MAX = 16;
 const TRIALS_MAX = 1000;
-const RUNS_MAX = 100;
 const LOCKS_MAX = 10_000;
 const QUEUES_MAX = 1000;
 const SLOW_DISK_MS_MAX = 1000;
@@ -92,27 +80,21 @@ const DESCRIPTION_BY_KIND: Readonly<Record<BenchKind, string>> = {
   work: 'measure worker throughput and delivery latency',
   file: 'measure writing one large file and many small files to all nodes',
   failover: 'measure how long a client waits after the leader is killed or paused',
-  idle: 'measure the CPU and memory use of an idle cluster',
-  compare: 'run the same write load against Concord and other servers',
 };
 
 function createOptions(kind: BenchKind): Option[] {
-  const { inFlight, size, seconds, rest, clients, trials, files, runs } = BENCH_DEFAULTS[kind];
+  const { inFlight, size, seconds, clients, trials, files } = BENCH_DEFAULTS[kind];
   const { file_bytes_max, files_max } = FILE_SERVICE.limits;
   const integer = (flags: string, help: string, fallback: number | string, min: number, max: number) =>
     new Option(flags, `${help} (default: ${fallback})`).argParser(integerParser(min, max));
   const duration = (subject: string) => secondsOption(`duration of ${subject} (default: ${seconds})`);
   const valueSize = integer('--size <bytes>', 'size of each message or value', size, 0, MESSAGE_BYTES_MAX);
   const concurrency = `concurrent commands across all clients; each value is measured separately (default: ${inFlight})`;
-  const depthOptions = (connections: string) => [
-    integer('--clients <n>', connections, clients, 1, CLIENTS_MAX),
-    new Option('--in-flight <n,...>', concurrency).argParser(parseDepths),
-    duration('the measurement for each --in-flight value'),
-  ];
   const slowDiskHelp = 'simulate a slow disk: minimum duration of each sync, such as 10ms';
   const load = [
-    ...depthOptions('number of connections, each with its own session'),
-    new Option('--profile', 'compare the CPU time of each process with its budget'),
+    integer('--clients <n>', 'number of connections, each with its own session', clients, 1, CLIENTS_MAX),
+    new Option('--in-flight <n,...>', concurrency).argParser(parseDepths),
+    duration('the measurement for each --in-flight value'),
     new Option('--slow-disk <time>', slowDiskHelp).argParser(parseSlowDisk),
   ];
   const queuesHelp = 'number of queues to write to, named q0, q1, ...';
@@ -128,19 +110,10 @@ function createOptions(kind: BenchKind): Option[] {
       integer('--files <n>', 'number of small files', files, 1, files_max.value / 2),
     ],
     failover: [integer('--trials <n>', 'number of trials per kind of fault', trials, 1, TRIALS_MAX)],
-    idle: [
-      duration('the measurement'),
-      integer('--rest <n>', 'seconds to wait before measuring', rest, 0, SECONDS_MAX),
-    ],
-    compare: [
-      ...depthOptions('number of connections to each server'),
-      integer('--runs <n>', 'number of runs per server', runs, 1, RUNS_MAX),
-      valueSize,
-    ],
   }[kind];
 }
 
-export const BENCH_DESCRIPTION = 'measure throughput, latency, failover time and idle cost';
+export const BENCH_DESCRIPTION = 'measure throughput, latency and failover time';
 
 function secondsOption(help: string): Option {
   return new Option('--seconds <n>', help).argParser((text) => {
@@ -190,30 +163,11 @@ const HELP_BY_KIND: Readonly<Record<BenchKind, readonly string[]>> = {
     'killing (then pausing) the leader until the next acknowledged command. One client',
     'sends one command at a time and retries automatically.',
   ],
-  idle: [
-    'The benchmark starts a temporary cluster, unless you pass --connect. For up to two',
-    'minutes after a node starts, JIT compilation doubles its CPU use.',
-  ],
-  compare: [
-    'Sends writes of --size bytes to Concord and to whichever of etcd, ZooKeeper, RabbitMQ',
-    'and Redis are installed, over the same number of connections. All servers are started',
-    'on free ports of this machine, with data in a temporary directory, which takes up to a',
-    'minute. They are measured one at a time and removed at the end. Redis runs as a single',
-    'in-memory server. The others have three nodes each, and acknowledge a write once it is',
-    'on disk on a majority.',
-    'Concord and RabbitMQ append messages to a queue, which is emptied between --in-flight',
-    'values and whenever it grows large. The others repeatedly overwrite up to 1000 keys, as',
-    'does "Concord-KV": cache writes with `quorum` durability on the same Concord cluster.',
-    'Only rows of the same table are comparable; in JSON, those with equal `workload` and',
-    '`durable`.',
-    'A separate process generates the load, with a 2 s warm-up. "load core" is its CPU use',
-    'in cores: if that is close to 1, the load generator is the bottleneck.',
-  ],
 };
 
 /** Extracts the benchmark's options and applies its defaults. @throws ConcordError USAGE if options conflict */
 export function resolveBenchOptions(kind: BenchKind, options: GlobalOptions & Partial<BenchOptions>): BenchOptions {
-  const { inFlight, size, names, queues, seconds, rest, clients, profile, slowDisk, trials, files, runs, shards } = {
+  const { inFlight, size, names, queues, seconds, clients, slowDisk, trials, files, shards } = {
     ...BENCH_DEFAULTS[kind],
     ...options,
   };
@@ -229,20 +183,15 @@ export function resolveBenchOptions(kind: BenchKind, options: GlobalOptions & Pa
       'USAGE',
       'bench failover does not accept --connect: it kills nodes, so it starts its own temporary cluster.',
     );
-  if (kind === 'compare' && options.connect.length > 0)
-    throw new ConcordError(
-      'USAGE',
-      'bench compare does not accept --connect: it starts every server itself, on this machine.',
-    );
   if (options.shards !== undefined && options.connect.length > 0)
     throw new ConcordError(
       'USAGE',
       '--shards cannot be combined with --connect: the shard count of an existing cluster is fixed. Omit one of them.',
     );
-  return { inFlight, size, names, queues, seconds, rest, clients, profile, slowDisk, trials, files, runs, shards };
+  return { inFlight, size, names, queues, seconds, clients, slowDisk, trials, files, shards };
 }
 
-function parseDepths(text: string): number[] {
+export function parseDepths(text: string): number[] {
   const list = splitList(text);
   if (list.length > IN_FLIGHT_VALUES_MAX)
     throw new InvalidArgumentError(`Expected at most ${IN_FLIGHT_VALUES_MAX} values.`);
@@ -255,7 +204,7 @@ function parseSlowDisk(text: string): number {
   throw new InvalidArgumentError(`Expected a duration from 1ms to ${SLOW_DISK_MS_MAX}ms.`);
 }
 
-function integerParser(min: number, max: number): (text: string) => number {
+export function integerParser(min: number, max: number): (text: string) => number {
   return (text) => {
     const value = Number(text);
     if (/^\d+$/.test(text) && value >= min && value <= max) return value;

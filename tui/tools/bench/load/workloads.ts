@@ -7,8 +7,6 @@ import { LockWorkload } from './lock-load.js';
 /** The benchmark drains its queues when they reach half of a queue's capacity, in messages or in bytes. */
 const QUEUED_MESSAGES_MAX = 500_000;
 const QUEUED_BYTES_MAX = 512 << 20;
-const KEYS_MAX = 1000;
-const STORED_BYTES_MAX = 64 << 20;
 export const READ_BENCH_QUEUE_LENGTH = 100;
 
 export interface LoadParameters {
@@ -18,13 +16,8 @@ export interface LoadParameters {
   readonly queues: number;
 }
 
-export function messagesBeforeDrain(size: number): number {
+function messagesBeforeDrain(size: number): number {
   return Math.min(QUEUED_MESSAGES_MAX, Math.ceil(QUEUED_BYTES_MAX / Math.max(1, size)));
-}
-
-/** The number of keys that `bench compare` overwrites. Large values use fewer, because servers keep them in memory. */
-export function countPutKeys(size: number): number {
-  return Math.min(KEYS_MAX, Math.ceil(STORED_BYTES_MAX / Math.max(1, size)));
 }
 
 export function createWorkload(

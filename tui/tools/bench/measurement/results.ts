@@ -1,11 +1,10 @@
 /** Benchmark results as in the JSON report. Every key is always present, and null or empty if it is unknown. */
 import { loadavg } from 'node:os';
-import type { ComparedWorkload, ServerDurability } from '../drivers/servers.js';
 import type { LoadSample } from './measure.js';
 import { type CpuTime, totalCpu_us } from './proc.js';
 
 /** CPU time per command for each process, in µs. A value is null if it cannot be measured. */
-export interface CpuByProcess {
+interface CpuByProcess {
   readonly client: number;
   readonly leader: number | null;
   readonly followers: Readonly<Record<string, number>>;
@@ -22,8 +21,9 @@ export interface ErrorCounts {
   readonly error_codes: Readonly<Record<string, number>>;
 }
 
-/** The result fields that benchmarks of Concord and of the comparison servers have in common. */
-interface ThroughputResult extends LoadAverages, ErrorCounts {
+/** The result of a load benchmark at one concurrency level (commands in flight). */
+export interface LoadResult extends LoadAverages, ErrorCounts {
+  readonly bench: string;
   readonly in_flight: number;
   /** Number of clients that took part, which is at most the number of commands in flight. */
   readonly clients: number;
@@ -36,13 +36,7 @@ interface ThroughputResult extends LoadAverages, ErrorCounts {
   readonly client_core_share: number;
   /** CPU use of all other processes on this machine, in cores. */
   readonly other_cores: number | null;
-  /** Number of leader elections, which only Concord reports. A comparison sums the elections of all runs. */
   readonly elections: number;
-}
-
-/** The result of a load benchmark at one concurrency level (commands in flight). */
-export interface LoadResult extends ThroughputResult {
-  readonly bench: string;
   /** Number of locks that the clients compete for; 0 if each command has its own lock. */
   readonly names: number;
   readonly queues: number;
@@ -57,9 +51,6 @@ export interface LoadResult extends ThroughputResult {
   readonly hand_over_p99_ms: number | null;
   readonly leader: string | null;
   readonly cpu_us: CpuByProcess;
-  readonly cpu_user_us: CpuByProcess;
-  readonly cpu_system_us: CpuByProcess;
-  readonly budget_us: CpuBudget;
   readonly syncs_per_s: Readonly<Record<string, number>>;
   readonly rss_anon_bytes: Readonly<Record<string, number>>;
 }
@@ -74,21 +65,6 @@ export interface FailoverResult extends LoadAverages, ErrorCounts {
   readonly max_ms: number | null;
   /** The time without service in each trial, in trial order. */
   readonly gaps_ms: readonly number[];
-}
-
-export interface IdleResult extends LoadAverages {
-  readonly bench: 'idle';
-  /** Seconds that the cluster was left to settle before the measurement. */
-  readonly rest: number;
-  readonly seconds: number;
-  readonly interrupted: boolean;
-  /** CPU use of all nodes together, in percent of one core; null if it cannot be measured. */
-  readonly cpu_percent: number | null;
-  readonly cpu_percent_of: Readonly<Record<string, number>>;
-  readonly other_cores: number | null;
-  readonly syncs_per_s: Readonly<Record<string, number>>;
-  readonly rss_anon_bytes: Readonly<Record<string, number>>;
-  readonly elections: number;
 }
 
 /** The result of one measurement of `bench cache` or `bench work`. */
@@ -121,28 +97,7 @@ export interface FileBenchResult extends LoadAverages {
   readonly rss_anon_bytes: Readonly<Record<string, number>>;
 }
 
-/** The medians of one server's runs in `bench compare`, at one concurrency level (commands in flight). */
-export interface ServerComparison extends ThroughputResult {
-  readonly bench: 'compare';
-  readonly server: string;
-  readonly version: string;
-  /** The server's command that the load sends, such as `SET`. */
-  readonly command: string;
-  /** Two results are comparable if they have the same `workload` and `durable`. */
-  readonly workload: ComparedWorkload;
-  readonly nodes: number;
-  readonly durable: ServerDurability;
-  /** The throughput of each run, in commands per second. */
-  readonly per_second_of: readonly number[];
-}
-
-export type BenchResult =
-  | LoadResult
-  | FailoverResult
-  | IdleResult
-  | BenchStepResult
-  | FileBenchResult
-  | ServerComparison;
+export type BenchResult = LoadResult | FailoverResult | BenchStepResult | FileBenchResult;
 
 export type LoadConditions = LoadAverages &
   Pick<LoadResult, 'bench' | 'in_flight' | 'clients' | 'size' | 'names' | 'queues' | 'slow_disk_ms'>;
@@ -153,8 +108,6 @@ export function summarizeLoad(conditions: LoadConditions, sample: LoadSample): L
   const handOver = (q: number) => (handOverLatencies === null ? null : roundTo(handOverLatencies.quantile(q), 3));
   const { ms } = usage;
   const commands = latencies.count;
-  const cpu = (part: (time: CpuTime) => number) =>
-    splitCpuByProcess(sample, (time) => roundTo(part(time) / commands, 2));
   return {
     ...parameters,
     seconds: roundTo(ms / 1000, 3),
@@ -168,10 +121,7 @@ export function summarizeLoad(conditions: LoadConditions, sample: LoadSample): L
     hand_over_p50_ms: handOver(0.5),
     hand_over_p99_ms: handOver(0.99),
     leader: leader === '' ? null : leader,
-    cpu_us: cpu(totalCpu_us),
-    cpu_user_us: cpu(({ user_us }) => user_us),
-    cpu_system_us: cpu(({ system_us }) => system_us),
-    budget_us: CPU_BUDGET_US,
+    cpu_us: splitCpuByProcess(sample, (time) => roundTo(totalCpu_us(time) / commands, 2)),
     client_core_share: roundTo(totalCpu_us(usage.clientCpu) / ms / 1000, 3),
     other_cores: usage.otherProcessesCpu_us === null ? null : roundTo(usage.otherProcessesCpu_us / ms / 1000, 2),
     syncs_per_s: toSortedRecord(usage.syncs, (count) => Math.round((count / ms) * 1000)),
@@ -209,19 +159,6 @@ function splitCpuByProcess({ usage, leader }: LoadSample, toNumber: (time: CpuTi
     followers: toSortedRecord(others, toNumber),
   };
 }
-
-/** A CPU time budget per command for each process, in µs. */
-interface CpuBudget {
-  readonly client: number;
-  readonly leader: number;
-  readonly follower: number;
-}
-
-/**
- * The goal is 70,000 commands/s on two cores, including the load generator: 28 µs per command across four processes.
- * The leader gets the most because only it reads commands, replies and replicates. 2 µs are left for other processes.
- */
-export const CPU_BUDGET_US: CpuBudget = { client: 6, leader: 10, follower: 5 };
 
 /** Samples the machine's load average now. The returned function adds a second sample. */
 export function sampleLoadAverage(): () => LoadAverages {

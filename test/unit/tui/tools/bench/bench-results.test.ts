@@ -16,7 +16,7 @@ import {
   readProcessCpu,
   readRssAnon,
 } from '../../../../../tui/tools/bench/measurement/proc.js';
-import { type IdleResult, type LoadResult, summarizeLoad } from '../../../../../tui/tools/bench/measurement/results.js';
+import { type LoadResult, summarizeLoad } from '../../../../../tui/tools/bench/measurement/results.js';
 import {
   addUsage,
   countElections,
@@ -218,8 +218,6 @@ describe('the results of a load benchmark', () => {
     expect(results.p50_ms).to.be.within(5, 5.1);
     expect(results.p99_ms).to.be.within(9.9, 10);
     expect(results.cpu_us).to.deep.equal({ client: 6, leader: 10, followers: { n1: 4.5, n3: 5 } });
-    expect(results.cpu_user_us).to.deep.equal({ client: 4, leader: 7, followers: { n1: 4.5, n3: 5 } });
-    expect(results.cpu_system_us).to.deep.equal({ client: 2, leader: 3, followers: { n1: 0, n3: 0 } });
     expect(results).to.deep.include({ client_core_share: 0.012, other_cores: 0.5, syncs_per_s: { n2: 200 } });
   });
 
@@ -230,14 +228,13 @@ describe('the results of a load benchmark', () => {
     );
     expect(results.hand_over_p50_ms).to.equal(results.p50_ms);
     expect(summarizeLoad(BENCH_PARAMETERS, LOAD_SAMPLE).hand_over_p50_ms).to.equal(null);
-    const text = formatBenchReport([results], false);
+    const text = formatBenchReport([results]);
     expect(text).to.include('lock acquire and release cycles, 4 shared locks');
     expect(text).to.include('cycles/s').and.to.include('handed over p50 ms');
   });
 
   it('states the number of queues only if there are several', () => {
-    const text = (queues: number) =>
-      formatBenchReport([summarizeLoad({ ...BENCH_PARAMETERS, queues }, LOAD_SAMPLE)], false);
+    const text = (queues: number) => formatBenchReport([summarizeLoad({ ...BENCH_PARAMETERS, queues }, LOAD_SAMPLE)]);
     expect(text(16)).to.contain('B into 16 queues, ');
     expect(text(1)).to.not.contain('into');
   });
@@ -264,7 +261,7 @@ describe('the results of a load benchmark', () => {
     ]);
     const results = summarizeLoad(BENCH_PARAMETERS, { ...LOAD_SAMPLE, failures, elections: 1, interrupted: true });
     expect(results).to.deep.include({ errors: 3, error_codes: { QUEUE_FULL: 1, TIMEOUT: 2 }, elections: 1 });
-    const text = formatBenchReport([results], false);
+    const text = formatBenchReport([results]);
     expect(text).to.contain('! 64 in flight: 3 commands failed: 1 QUEUE_FULL, 2 TIMEOUT');
     expect(text).to.contain('! 64 in flight: 1 elections').and.contain('interrupted');
   });
@@ -288,7 +285,7 @@ const WIDEST_RESULTS: LoadResult = {
 
 describe('benchmark report tables', () => {
   it('prints one row per pipeline depth within 80 columns', () => {
-    const text = formatBenchReport([WIDEST_RESULTS, summarizeLoad(BENCH_PARAMETERS, LOAD_SAMPLE)], true);
+    const text = formatBenchReport([WIDEST_RESULTS, summarizeLoad(BENCH_PARAMETERS, LOAD_SAMPLE)]);
     for (const line of text.split('\n')) expect(line.length, line).to.be.at.most(REPORT_COLUMNS_MAX);
     const lines = text.split('\n');
     expect(lines[0]).to.contain('999936 B').and.contain('64 clients');
@@ -297,50 +294,19 @@ describe('benchmark report tables', () => {
     expect(lines[4]).to.match(/^ +64 +2000 +5\.\d+ +9\.\d+ +10 +200 +0 +0$/);
   });
 
-  it('shows CPU time per command next to its budget if profiling is enabled', () => {
-    const rows = formatBenchReport([summarizeLoad(BENCH_PARAMETERS, LOAD_SAMPLE)], true)
-      .split('\n')
-      .map((line) => line.trim().split(/ {2,}/));
-    expect(rows).to.deep.include(['in flight', 'process', 'us', 'budget', 'user', 'system']);
-    expect(rows).to.deep.include(['64', 'client', '6', '6', '4', '2']);
-    expect(rows).to.deep.include(['64', 'leader n2', '10', '10', '7', '3']);
-    expect(rows).to.deep.include(['64', 'follower n3', '5', '5', '5', '0']);
-    expect(rows).to.deep.include(['64', 'together', '25.5', '26', '20.5', '5']);
-    expect(formatBenchReport([summarizeLoad(BENCH_PARAMETERS, LOAD_SAMPLE)], false)).to.not.contain('budget');
-  });
-
   it('prints one row per fault type of a failover benchmark', () => {
     const rest = { load_before: 1, load_after: 2, interrupted: false };
     const killed = summarizeFailover('kill', [300, 20, 100, 60], new Map(), rest);
     expect(killed).to.deep.include({ trials: 4, median_ms: 80, min_ms: 20, max_ms: 300, gaps_ms: [300, 20, 100, 60] });
     const paused = summarizeFailover('pause', [1500.5], new Map([['TIMEOUT', 1]]), { ...rest, interrupted: true });
     expect(paused.median_ms).to.equal(1500.5);
-    const lines = formatBenchReport([killed, paused], false).split('\n');
+    const lines = formatBenchReport([killed, paused]).split('\n');
     expect(lines[2]).to.match(/^killed +4 +80 +20 +300 +0 +1,2$/);
     expect(lines[3]).to.match(/^paused +1 +1500\.5 /);
     expect(lines.slice(4)).to.deep.equal([
       '! pause: 1 commands failed: 1 TIMEOUT',
       '! pause: the measurement was interrupted',
     ]);
-  });
-
-  it('prints one row per node of an idle benchmark', () => {
-    const results: IdleResult = {
-      ...{
-        bench: 'idle',
-        rest: 40,
-        seconds: 20,
-        interrupted: false,
-        cpu_percent: 2.5,
-        cpu_percent_of: { n1: 1, n2: 1.5 },
-      },
-      ...{ other_cores: null, syncs_per_s: { n1: 0, n2: 0 }, rss_anon_bytes: { n1: 30 << 20 }, elections: 0 },
-      ...{ load_before: 1, load_after: 1 },
-    };
-    const lines = formatBenchReport([results], false).split('\n');
-    expect(lines[2]).to.match(/^n1 +1 +30 +0$/);
-    expect(lines[3]).to.match(/^n2 +1\.5 +- +0$/);
-    expect(lines[4]).to.equal('total CPU 2.5 % of one core; elections 0; other processes - cores');
   });
 
   it('prints one row per cache or job queue scenario, and omits latencies that are too short to measure', () => {
@@ -354,25 +320,20 @@ describe('benchmark report tables', () => {
       load_after: 1,
       cpu_us: null,
     } as const;
-    const lines = formatBenchReport(
-      [
-        { ...common, what: 'hits', per_second: 9000, p50_ms: null, p99_ms: null },
-        { ...common, what: 'misses', per_second: 10, p50_ms: 1.2, p99_ms: 2 },
-      ],
-      false,
-    ).split('\n');
+    const lines = formatBenchReport([
+      { ...common, what: 'hits', per_second: 9000, p50_ms: null, p99_ms: null },
+      { ...common, what: 'misses', per_second: 10, p50_ms: 1.2, p99_ms: 2 },
+    ]).split('\n');
     expect(lines[0]).to.equal('values of 256 B, 3 s each');
     expect(lines[2]).to.match(/^hits +1 +9000 +- +-/);
     expect(lines[3]).to.match(/^misses +1 +10 +1\.2 +2/);
     const work = { ...common, bench: 'work', what: 'taken', per_second: 9, p50_ms: null, p99_ms: null } as const;
-    expect(formatBenchReport([work], false)).to.match(/^messages of 256 B, 3 s each\n/);
-    expect(formatBenchReport([work, { ...work, cpu_us: 21.5 }], false)).to.match(
-      /CPU us.*\n.* - {2}1,1\n.* 21\.5 {2}1,1$/,
-    );
+    expect(formatBenchReport([work])).to.match(/^messages of 256 B, 3 s each\n/);
+    expect(formatBenchReport([work, { ...work, cpu_us: 21.5 }])).to.match(/CPU us.*\n.* - {2}1,1\n.* 21\.5 {2}1,1$/);
   });
 
   it('prints nothing if there are no results', () => {
-    expect(formatBenchReport([], true)).to.equal('');
+    expect(formatBenchReport([])).to.equal('');
   });
 });
 

@@ -1,20 +1,47 @@
-/** Starts and stops the processes of the comparison servers, whose data is in one temporary directory. */
-import { type ChildProcess, spawn } from 'node:child_process';
+/** Starts and stops the processes of other products' servers, whose data is in one temporary directory. */
+import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { closeSync, existsSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { ConcordError } from '../../../../protocol/errors.js';
-import { parseAddress } from '../../../../protocol/platform/address.js';
-import { pollUntil } from '../../../platform/control-flow.js';
-import { findFreeAddresses } from '../../../supervisor/ports.js';
-import type { ServerLaunchSpec, ServerNodePlacement } from '../drivers/servers.js';
+import { ConcordError } from '../../../protocol/errors.js';
+import { parseAddress } from '../../../protocol/platform/address.js';
+import { pollUntil } from '../../../tui/platform/control-flow.js';
+import { findFreeAddresses } from '../../../tui/supervisor/ports.js';
 
-/** Three RabbitMQ nodes take up to a minute to start on two busy cores. */
 const STARTUP_TIMEOUT_MS = 120_000;
 const STOP_GRACE_MS = 5000;
 const POLL_INTERVAL_MS = 20;
 const ERROR_LOG_TAIL_LENGTH = 400;
+
+export interface ServerNodePlacement {
+  readonly index: number;
+  /** The listen addresses of every node of the server. The first address of each node is for clients. */
+  readonly addresses: readonly (readonly string[])[];
+  readonly directory: string;
+}
+
+interface LaunchSettings {
+  readonly args: readonly string[];
+  /** Files to create in the node's directory, as contents by file name. */
+  readonly files?: Readonly<Record<string, string>>;
+}
+
+export interface ServerLaunchSpec {
+  /** Prefix of the node names, which end with a number. */
+  readonly id: string;
+  readonly name: string;
+  /** The executable. It must not be a wrapper that forks, because resource usage is measured by its pid. */
+  readonly program: string;
+  readonly nodes: number;
+  readonly portsPerNode: number;
+  createSettings(layout: ServerNodePlacement): LaunchSettings;
+}
+
+export interface InstallableServer extends ServerLaunchSpec {
+  readonly versionCommand: readonly [program: string, ...args: string[]];
+  readonly debianPackage: string;
+}
 
 export interface RunningServer {
   readonly addresses: readonly string[];
@@ -26,10 +53,8 @@ export class ServerProcesses {
   readonly #children: ChildProcess[] = [];
   #isStopping = false;
 
-  /** Starts a server's dependency, then its nodes, and waits until all listen. @throws ConcordError START_FAILED */
+  /** Starts a server's nodes, and waits until all listen. @throws ConcordError START_FAILED */
   async start(server: ServerLaunchSpec): Promise<RunningServer> {
-    const dependencyAddress =
-      server.dependency === undefined ? '' : ((await this.start(server.dependency)).addresses[0] ?? '');
     const free = await findFreeAddresses(server.nodes * server.portsPerNode);
     if (this.#isStopping)
       throw new ConcordError('CANCELLED', `${server.name} was not started because the benchmark is stopping`, {
@@ -39,7 +64,7 @@ export class ServerProcesses {
       free.slice(i * server.portsPerNode, (i + 1) * server.portsPerNode),
     );
     const nodes = addresses.map(([address = ''], index) => ({
-      ...this.#spawn(server, { index, addresses, dependencyAddress }),
+      ...this.#spawn(server, { index, addresses }),
       address,
     }));
     await Promise.all(nodes.map((node) => waitUntilListening(server.name, node)));
@@ -59,13 +84,12 @@ export class ServerProcesses {
     const directory = join(this.#directory, `${server.id}${layout.index + 1}`);
     const log = `${directory}.log`;
     mkdirSync(directory, { mode: 0o700 });
-    const { args = [], extraEnv, files = {} } = server.createSettings({ ...layout, directory });
-    // Some files contain secrets, and the server rejects them if other users can read them.
-    for (const [name, text] of Object.entries(files)) writeFileSync(join(directory, name), text, { mode: 0o600 });
+    const { args, files = {} } = server.createSettings({ ...layout, directory });
+    for (const [name, text] of Object.entries(files)) writeFileSync(join(directory, name), text);
     const output = openSync(log, 'a');
     const child = spawn(server.program, args, {
       cwd: directory,
-      env: { ...serverEnvironment(), ...extraEnv },
+      env: serverEnvironment(),
       stdio: ['ignore', output, output],
     });
     closeSync(output);
@@ -76,9 +100,20 @@ export class ServerProcesses {
   }
 }
 
+/** Returns the version of a server, or null if it is not installed. */
+export function detectServerVersion({
+  versionCommand: [program, ...args],
+}: Pick<InstallableServer, 'versionCommand'>): Promise<string | null> {
+  return new Promise((resolve) => {
+    execFile(program, args, (error, stdout) =>
+      resolve(error === null ? (/\d+(\.\d+)+/.exec(stdout)?.[0] ?? '') : null),
+    );
+  });
+}
+
 /** This process's environment without the variables that configure a user's own server, such as its directory. */
 function serverEnvironment(): NodeJS.ProcessEnv {
-  const isServerSetting = (name: string) => /^(ETCD|ERL|RABBITMQ)_/.test(name) && name !== 'ETCD_UNSUPPORTED_ARCH';
+  const isServerSetting = (name: string) => name.startsWith('ETCD_') && name !== 'ETCD_UNSUPPORTED_ARCH';
   return Object.fromEntries(Object.entries(process.env).filter(([name]) => !isServerSetting(name)));
 }
 

@@ -3,7 +3,8 @@
  * only add a translation to gRPC. See https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md
  */
 import { type ClientHttp2Session, connect, constants, type IncomingHttpHeaders } from 'node:http2';
-import { connectionError, findServerLeader, type ServerWriter, writeRejectedError } from './writer.js';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { connectionError, type ServerWriter, writeRejectedError } from './writer.js';
 
 const SERVER_NAME = 'etcd';
 const GRPC_HEADERS = {
@@ -14,13 +15,25 @@ const GRPC_HEADERS = {
 /** Protobuf tags of the fields of a PutRequest: the field number, and wire type 2 (length-delimited). */
 const KEY_TAG = (1 << 3) | 2;
 const VALUE_TAG = (2 << 3) | 2;
+const ELECTION_TIMEOUT_MS = 30_000;
+const PROBE_TIMEOUT_MS = 5000;
+const POLL_INTERVAL_MS = 50;
 
-/** @throws ConcordError UNREACHABLE */
-export function findEtcdLeader(addresses: readonly string[]): Promise<string> {
-  return findServerLeader(SERVER_NAME, addresses, async (address, signal) => {
-    const metrics = await fetch(`http://${address}/metrics`, { signal });
+/** Finds the leader, so that writes are not forwarded. Skips nodes that fail the probe. @throws ConcordError */
+export async function findEtcdLeader(addresses: readonly string[]): Promise<string> {
+  const isLeader = async (address: string) => {
+    const metrics = await fetch(`http://${address}/metrics`, { signal: AbortSignal.timeout(PROBE_TIMEOUT_MS) });
     return /^etcd_server_is_leader 1$/m.test(await metrics.text());
-  });
+  };
+  const deadline = performance.now() + ELECTION_TIMEOUT_MS;
+  while (performance.now() < deadline) {
+    const leads = await Promise.all(addresses.map((address) => isLeader(address).catch(() => false)));
+    const leader = addresses.find((_, i) => leads[i]);
+    if (leader !== undefined) return leader;
+    await sleep(POLL_INTERVAL_MS);
+  }
+  const reason = `no leader was elected within ${ELECTION_TIMEOUT_MS / 1000} s`;
+  throw connectionError(SERVER_NAME, addresses.join(', '), reason);
 }
 
 /** @throws ConcordError UNREACHABLE */

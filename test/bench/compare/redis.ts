@@ -1,20 +1,28 @@
 /** Writes to Redis, in RESP: https://redis.io/docs/latest/develop/reference/protocol-spec/ */
-import type { Socket } from 'node:net';
-import { connectionError, connectToServer, OrderedRequests, type ServerWriter, writeRejectedError } from './writer.js';
+import { connect, type Socket } from 'node:net';
+import { parseAddress } from '../../../protocol/platform/address.js';
+import type { Deferred } from '../../../tui/platform/control-flow.js';
+import { connectionError, type ServerWriter, writeRejectedError } from './writer.js';
 
 const SERVER_NAME = 'Redis';
 const LINE_END = '\r\n';
 
 /** @throws ConcordError UNREACHABLE */
-export async function connectRedis(address: string, size: number): Promise<ServerWriter> {
-  return new RedisWriter(await connectToServer(SERVER_NAME, address), address, size);
+export function connectRedis(address: string, size: number): Promise<ServerWriter> {
+  return new Promise((resolve, reject) => {
+    const socket = connect(parseAddress(address));
+    socket.setNoDelay(true);
+    socket.once('error', (error) => reject(connectionError(SERVER_NAME, address, error.message)));
+    socket.once('connect', () => resolve(new RedisWriter(socket, address, size)));
+  });
 }
 
 class RedisWriter implements ServerWriter {
   readonly #socket: Socket;
   readonly #address: string;
   readonly #encodedValue: string;
-  readonly #pending: OrderedRequests;
+  /** Redis responds in the order of the commands. */
+  readonly #pending: Pick<Deferred, 'resolve' | 'reject'>[] = [];
   #unsentCommands = '';
   #partialLine = '';
 
@@ -24,14 +32,16 @@ class RedisWriter implements ServerWriter {
     this.#encodedValue = ['', `$${size}`, 'x'.repeat(size), ''].join(LINE_END);
     socket.setEncoding('latin1');
     socket.on('data', (text) => this.#onData(`${text}`));
-    this.#pending = new OrderedRequests(socket, SERVER_NAME, address);
+    socket.on('close', () => {
+      for (const { reject } of this.#pending.splice(0)) reject(connectionError(SERVER_NAME, address));
+    });
   }
 
   write(key: string): Promise<void> {
     if (this.#socket.destroyed) return Promise.reject(connectionError(SERVER_NAME, this.#address));
     if (this.#unsentCommands === '') process.nextTick(() => this.#flush());
     this.#unsentCommands += `*3\r\n$3\r\nSET\r\n$${key.length}\r\n${key}${this.#encodedValue}`;
-    return this.#pending.add();
+    return new Promise((resolve, reject) => this.#pending.push({ resolve, reject }));
   }
 
   close(): void {
@@ -47,6 +57,10 @@ class RedisWriter implements ServerWriter {
   #onData(text: string): void {
     const lines = (this.#partialLine + text).split(LINE_END);
     this.#partialLine = lines.pop() ?? '';
-    for (const line of lines) this.#pending.settleNext(line === '+OK' ? null : writeRejectedError(SERVER_NAME, line));
+    for (const line of lines) {
+      const pending = this.#pending.shift();
+      if (line === '+OK') pending?.resolve();
+      else pending?.reject(writeRejectedError(SERVER_NAME, line));
+    }
   }
 }

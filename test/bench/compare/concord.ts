@@ -1,5 +1,5 @@
 /** Writes to Concord's cache through the interface of the comparison servers, so that all of them get the same load. */
-import type { Cluster } from '../../../../protocol/client/types.js';
+import type { Cluster } from '../../../protocol/client/types.js';
 import type { ServerWriter } from './writer.js';
 
 /** Each write is acknowledged once it is on the disks of a majority. The caller must close `client`. */
