@@ -115,6 +115,8 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   instanceId = '';
   /** True if the node has reported that it is shutting down, so new requests may be lost with the connection. */
   isStopping = false;
+  /** The newest log entry version that the node supports, from the last welcome. */
+  entryVersion = 0;
   #features: readonly string[] = [];
   readonly #timers: TimerHeap;
   readonly #owner: LinkOwner;
@@ -386,11 +388,6 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.#lacksCoordinator = leader === '';
   }
 
-  /** The newest log entry version of the node, or 0 for a release before 0.6.0, which states none. */
-  get entryVersion(): number {
-    return Number(this.#features.find((feature) => feature.startsWith('entries:'))?.slice('entries:'.length) ?? 0);
-  }
-
   hasFeature(name: NodeFeature): boolean {
     return this.#features.some((feature) => feature.startsWith(`${name}:`));
   }
@@ -476,6 +473,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.isHandshakeStale = false;
     this.node = welcome.id;
     this.#features = welcome.features;
+    this.entryVersion = entryVersionOf(welcome);
     const share = welcome.features.includes(FEATURE_RESERVE) ? LIMITS.share_bytes_min : Number.POSITIVE_INFINITY;
     this.#gate = new RequestGate(this.#gateHost, share);
     this.#pathTester = new PathTester(this.#timers, connection, handshake_ms, {
@@ -613,4 +611,9 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     if (this.isSlow) return Math.max(this.#idleChecks_max, SLOW_LINK_IDLE_FACTOR * IDLE_CHECKS_MAX);
     return this.hasFeature('receipts') ? IDLE_CHECKS_MAX : this.#idleChecks_max;
   }
+}
+
+/** Returns the newest log entry version that a node supports, or 0 if its welcome states none. */
+export function entryVersionOf({ features }: MessageOf<'welcome'>): number {
+  return Number(features.find((feature) => feature.startsWith('entries:'))?.slice('entries:'.length) ?? 0);
 }

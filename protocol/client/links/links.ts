@@ -20,9 +20,10 @@ import {
   type MessageOf,
   PROTOCOL_VERSION,
 } from '../../wire/messages.js';
+import { OLDEST_PEER_ENTRY_VERSION, OLDEST_PEER_RELEASE } from '../../wire/version-floor.js';
 import type { MemberNeed } from './dialer.js';
 import { LeaderTable } from './leaders.js';
-import { Link, type LinkOwner, type PushMessage } from './link.js';
+import { entryVersionOf, Link, type LinkOwner, type PushMessage } from './link.js';
 import type { Member } from './member.js';
 
 /** Allows two links per member, because a client can know both a seed address and the member's own address. */
@@ -359,7 +360,7 @@ export class LinkPool implements LinkOwner {
       lastFailure === undefined ? [] : [{ address, ...lastFailure }],
     );
     const rankOf = (reason: CloseReason) =>
-      reason.by === 'them' ? 2 + Number(isNodeFull(reason)) : Number(isForeignSecret(reason));
+      reason.by === 'them' ? 2 + Number(isNodeFull(reason)) : Number(isForeignSecret(reason) || isNodeUnusable(reason));
     const [first, ...others] = failures.sort((a, b) => rankOf(b) - rankOf(a));
     if (first === undefined) return { text: '', details: {} };
     const { address, error, message, certificate } = first;
@@ -379,8 +380,8 @@ export class LinkPool implements LinkOwner {
     const leader = this.leaderOf(group);
     const details = { group, leader };
     if (leader !== '' && this.connectedLink(leader) !== undefined) return undefined;
-    const fullNode = this.fullNodeBlockerFor(leader);
-    if (fullNode !== undefined) return { ...fullNode, details: { ...details, ...fullNode.details } };
+    const unusable = this.unusableNodeBlockerFor(leader);
+    if (unusable !== undefined) return { ...unusable, details: { ...details, ...unusable.details } };
     const loss = this.explainQuorumLoss(group);
     return {
       code: leader === '' ? 'NO_LEADER' : 'UNREACHABLE',
@@ -389,9 +390,10 @@ export class LinkPool implements LinkOwner {
     };
   }
 
-  /** Returns the node's refusal, if the last attempt to reach it ended at a connection limit. */
-  fullNodeBlockerFor(node: string): SendBlocker | undefined {
-    const error = this.#links.find((link) => link.node === node && isNodeFull(link.lastFailure))?.lastFailure?.error;
+  /** Returns the node's refusal, if the last attempt to reach it ended at a connection limit or at its release. */
+  unusableNodeBlockerFor(node: string): SendBlocker | undefined {
+    const error = this.#links.find((link) => link.node === node && isNodeUnusable(link.lastFailure))?.lastFailure
+      ?.error;
     if (node === '' || !error) return undefined;
     return {
       code: 'UNREACHABLE',
@@ -558,6 +560,10 @@ export class LinkPool implements LinkOwner {
   }
 
   checkWelcome(welcome: MessageOf<'welcome'>): ConcordError | undefined {
+    return this.#checkCluster(welcome) ?? checkRelease(welcome);
+  }
+
+  #checkCluster(welcome: MessageOf<'welcome'>): ConcordError | undefined {
     const { cluster } = welcome;
     const expected = this.#cluster;
     const hasSameName = expected.split('#')[0] === cluster.split('#')[0];
@@ -703,6 +709,20 @@ export class LinkPool implements LinkOwner {
 /** After bootstrap, a cluster's name ends with `#` and a digest of its initial members. */
 export function isBootstrapped(cluster: string): boolean {
   return cluster.includes('#');
+}
+
+function checkRelease(welcome: MessageOf<'welcome'>): ConcordError | undefined {
+  if (entryVersionOf(welcome) >= OLDEST_PEER_ENTRY_VERSION) return undefined;
+  const problem = `node ${welcome.id} runs a release before ${OLDEST_PEER_RELEASE}, which this client does not support`;
+  return new ConcordError(
+    'VERSION',
+    `${problem}: upgrade all nodes to ${OLDEST_PEER_RELEASE} or later before the clients`,
+  );
+}
+
+/** True if a connection failed for a reason that explains more than "unreachable": a full or an outdated node. */
+function isNodeUnusable(reason: CloseReason | undefined): boolean {
+  return isNodeFull(reason) || reason?.error?.code === 'VERSION';
 }
 
 function parseLeaderHint({ leader, address }: ErrorDetails): { leader: string; address: string } {

@@ -1,6 +1,7 @@
 /** One node of the fake cluster: its responses to clients, and the faults that tests can inject into it. */
 
 import type { Outcome } from '../../../node/engine/service.js';
+import { NEWEST_ENTRY_VERSION } from '../../../node/raft/entry-batch.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import { ConcordError, type ErrorCode } from '../../../protocol/errors.js';
 import { Connection } from '../../../protocol/wire/connection.js';
@@ -30,10 +31,9 @@ export class FakeNode {
   rejectHelloWith: ErrorCode | undefined;
   /** If set, the node responds as a member of another cluster that has this full name. */
   foreignCluster: string | undefined;
-  /**
-   * The features that the node advertises in its welcome message. To imitate Concord's first release, set this to an
-   * empty list.
-   */
+  /** The newest log entry version that the node states in its welcome message. */
+  entryVersion = NEWEST_ENTRY_VERSION;
+  /** The other features that the node advertises in its welcome message. */
   features = ['life:1'];
   /** All messages that this node has received, in order. */
   readonly received: WireMessage[] = [];
@@ -145,7 +145,7 @@ export class FakeNode {
       incarnation: this.foreignCluster ?? 'x',
       bootstrapped: false,
       address: this.address,
-      features: this.features,
+      features: [...this.features, `entries:${this.entryVersion}`],
       frame_bytes_max: 1 << 20,
       recorded: '',
     };

@@ -467,7 +467,7 @@ export class Query implements HeapTimer, LinkRequest {
       return blocker && new ConcordError(blocker.code, blocker.message, { details: blocker.details });
     }
     if (node !== '' && links.connectedLink(node) === undefined) {
-      const { message = `no connection to ${node}`, details = {} } = links.fullNodeBlockerFor(node) ?? {};
+      const { message = `no connection to ${node}`, details = {} } = links.unusableNodeBlockerFor(node) ?? {};
       return new ConcordError('UNREACHABLE', message, { details });
     }
     if (links.firstAvailable() !== undefined) return undefined;
