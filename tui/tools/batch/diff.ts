@@ -1,5 +1,6 @@
 /** Formats the expected and actual values of a failed step as a line diff of readable JSON. */
 
+import { diffArrays } from 'diff';
 import { truncate } from '../../format/format.js';
 import { escapeHidden } from '../../syntax/format-value.js';
 import { type ReplyDifference, ValueDescription } from './expectation.js';
@@ -73,32 +74,10 @@ function diffSingleLine([left = '']: string[], [right = '']: string[]): DiffLine
 
 const LEADING_CONTEXT_LENGTH = 20;
 
-/** Diffs two lists of lines by their longest common subsequence. */
-function diffMultiline(left: readonly string[], right: readonly string[]): DiffLine[] {
-  const width = right.length + 1;
-  const common = new Uint16Array((left.length + 1) * width);
-  const commonAt = (i: number, j: number) => common[i * width + j] ?? 0;
-  for (let i = left.length - 1; i >= 0; i--)
-    for (let j = right.length - 1; j >= 0; j--)
-      common[i * width + j] =
-        left[i] === right[j] ? commonAt(i + 1, j + 1) + 1 : Math.max(commonAt(i + 1, j), commonAt(i, j + 1));
-  const lines: DiffLine[] = [];
-  let [i, j] = [0, 0];
-  while (i < left.length || j < right.length) {
-    const [leftLine, rightLine] = [left[i], right[j]];
-    if (leftLine !== undefined && leftLine === rightLine) {
-      lines.push({ mark: ' ', text: truncateLine(leftLine) });
-      i++;
-      j++;
-    } else if (leftLine !== undefined && (rightLine === undefined || commonAt(i + 1, j) >= commonAt(i, j + 1))) {
-      lines.push({ mark: '-', text: truncateLine(leftLine) });
-      i++;
-    } else {
-      lines.push({ mark: '+', text: truncateLine(rightLine ?? '') });
-      j++;
-    }
-  }
-  return lines;
+function diffMultiline(left: string[], right: string[]): DiffLine[] {
+  return diffArrays(left, right).flatMap(({ added, removed, value }) =>
+    value.map((line): DiffLine => ({ mark: added ? '+' : removed ? '-' : ' ', text: truncateLine(line) })),
+  );
 }
 
 function collapseUnchanged(lines: readonly DiffLine[]): DiffLine[] {
