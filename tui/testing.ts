@@ -21,6 +21,7 @@ import {
 import { NUMERIC_SETTINGS, type NumericSettingName } from '../protocol/config/numeric-settings.js';
 import { ConcordError } from '../protocol/errors.js';
 import { COORDINATION_GROUP } from '../protocol/schema/routing.js';
+import { findClosestName } from '../protocol/util/closest-name.js';
 import { FAULT_COMMANDS } from './commands/definitions/cluster/faults.js';
 import { addNode, removeNode } from './commands/definitions/cluster/members.js';
 import { CommandCall, requireNode } from './connection/command-call.js';
@@ -32,7 +33,6 @@ import { withTimeout } from './platform/control-flow.js';
 import { watchMochaTimeout } from './platform/mocha-timeout.js';
 import { attachTempCluster, awaitNodesSettled } from './supervisor/attach.js';
 import { type FaultMode, LOCAL_NODES_MAX, type NodeAction, type Supervisor } from './supervisor/types.js';
-import { findClosestName } from './syntax/closest-name.js';
 import { DURATION_MS_MAX } from './syntax/limits.js';
 import { parseDuration } from './syntax/value.js';
 

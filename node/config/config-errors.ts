@@ -1,7 +1,8 @@
 /** Collects the errors in a node's settings, each with the place where the operator must fix it. */
-import type { FileMistake } from '../../protocol/config/file-mistakes.js';
-import type { YamlFile } from '../../protocol/config/yaml-file.js';
+import { SETTINGS } from '../../protocol/config/settings.js';
+import type { FileMistake, YamlFile } from '../../protocol/config/yaml-file.js';
 import { ConcordError } from '../../protocol/errors.js';
+import { didYouMean } from '../../protocol/util/closest-name.js';
 
 /** `line` is 0 if the setting is not in the file. `place` is absent if only the file is concerned. */
 type SettingMistake = FileMistake & { readonly place?: string };
@@ -23,7 +24,8 @@ export class ConfigErrors {
   }
 
   addUnknownSetting(name: string): void {
-    this.all.push({ ...this.#parsed.locateKey([name]), message: `${name}: unknown setting`, unknownKey: name });
+    const advice = didYouMean(name, ['version', ...Object.keys(SETTINGS)]);
+    this.all.push({ ...this.#parsed.locateKey([name]), message: `${name}: unknown setting${advice}` });
   }
 
   /**
@@ -46,7 +48,7 @@ export class ConfigErrors {
 /** Lists all mistakes in one message, grouped by their place. */
 export function toConfigError(file: string | undefined, mistakes: readonly SettingMistake[]): ConcordError {
   const byPlace = new Map<string, string[]>();
-  for (const { place, line, message } of mistakes) {
+  for (const { place, line, message } of mistakes.toSorted((a, b) => a.line - b.line)) {
     const heading = place ?? `${file ?? 'command line'}${line === 0 ? '' : `, line ${line}`}`;
     byPlace.set(heading, [...(byPlace.get(heading) ?? []), message]);
   }

@@ -4,7 +4,6 @@ import { isIPv4 } from 'node:net';
 import { networkInterfaces, totalmem } from 'node:os';
 import { Command } from 'commander';
 import * as yaml from 'yaml';
-import { type FileMistake, traceMistakes } from '../../protocol/config/file-mistakes.js';
 import {
   describeMemoryShortage,
   fitConnections,
@@ -23,7 +22,7 @@ import {
   toEnvVarName,
   toFlagName,
 } from '../../protocol/config/settings.js';
-import { YamlFile } from '../../protocol/config/yaml-file.js';
+import { type FileMistake, YamlFile } from '../../protocol/config/yaml-file.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import {
@@ -36,7 +35,7 @@ import {
 } from '../../protocol/platform/address.js';
 import { readMemoryLimit } from '../../protocol/platform/memory-limit.js';
 import { defaultShardCount } from '../../protocol/schema/shards.js';
-import { decodeTextFile } from '../../protocol/util/text-decoding.js';
+import { decodeText } from '../../protocol/util/text-decoding.js';
 import { ConfigErrors, toConfigError } from './config-errors.js';
 import { TransientConfigError } from './exit-codes.js';
 import { resolvePath } from './setting-paths.js';
@@ -104,12 +103,7 @@ export function resolveConfig(argv: readonly string[], version: string, host: Ho
   if (!Array.isArray(resolved)) return resolved;
   const withAddress = combineSources(flags, file, text, { ...host, addresses: [...host.addresses, PLACEHOLDER_HOST] });
   if (!Array.isArray(withAddress)) throw new TransientConfigError(toConfigError(file, resolved).message);
-  const validate = (edited: string) => {
-    const outcome = combineSources(flags, file, edited, host);
-    return Array.isArray(outcome) ? outcome : [];
-  };
-  const keys = ['version', ...Object.keys(SETTINGS)];
-  throw toConfigError(file, file === undefined ? resolved : traceMistakes(text, resolved, { validate, keys }));
+  throw toConfigError(file, resolved);
 }
 
 /** Returns the configuration, or else its errors. `text` is the content of `file`. */
@@ -353,7 +347,7 @@ function parseVariable(setting: SettingDeclaration, text: string, variable: stri
 
 function readConfigText(path: string): string {
   try {
-    return decodeTextFile(readFileSync(path));
+    return decodeText(readFileSync(path));
   } catch (error) {
     throw configError(path, (error as Error).message);
   }

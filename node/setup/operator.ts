@@ -9,7 +9,7 @@ import type { Cluster } from '../../protocol/client/index.js';
 import { syncSavedFile } from '../../protocol/platform/durable-directory.js';
 import { SET_USER_PARAMS } from '../../protocol/schema/services/users.js';
 import { generateSecret, parseSecretList, type Secret } from '../../protocol/secrets/secret.js';
-import { decodeTextFile, TextDecodingError } from '../../protocol/util/text-decoding.js';
+import { decodeText, TextDecodingError } from '../../protocol/util/text-decoding.js';
 import { usageError } from '../startup/load-identity.js';
 
 const USER_NAME_LENGTH_MAX = 64;
@@ -75,7 +75,7 @@ export function removeOperatorSecret(user: SystemUser, node: { readonly id: stri
 /** Reads `clusters.yaml` as the CLI does, so that rewriting it garbles no text. @throws ConcordError USAGE */
 function readClusters(path: string): string {
   try {
-    return decodeTextFile(readFileSync(path));
+    return decodeText(readFileSync(path));
   } catch (error) {
     throw error instanceof TextDecodingError ? usageError(`setup cannot read ${path}, ${error.message}`) : error;
   }

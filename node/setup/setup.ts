@@ -22,9 +22,9 @@ import { computeQuorumMargins, computeTolerance } from '../../protocol/schema/fa
 import type { NodeState } from '../../protocol/schema/node-state.js';
 import type { ResultOf } from '../../protocol/schema/operations.js';
 import { REPLICAS_DEFAULT } from '../../protocol/schema/primitives/replication.js';
-import { decodeAsciiText } from '../../protocol/secrets/secret-text.js';
 import type { Credentials } from '../../protocol/tls/credentials.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
+import { UTF8_ADVICE } from '../../protocol/util/text-decoding.js';
 import { type NodeConfig, readHostEnvironment, resolveConfig } from '../config/config.js';
 import { hasMembersDigest } from '../network/bootstrap.js';
 import { checkBootstrap, lostDataError } from '../startup/bootstrap-guard.js';
@@ -203,7 +203,8 @@ async function readInvitationLine(input: NodeJS.ReadStream): Promise<string> {
     bytes = Buffer.concat([bytes, chunk]);
     if (/\S.*\n/s.test(bytes.toString('latin1'))) break;
   }
-  const line = decodeAsciiText(bytes).trim().split(/\r?\n/)[0] ?? '';
+  if (bytes.includes(0)) throw usageError(`the invitation on standard input is not UTF-8 text; ${UTF8_ADVICE}`);
+  const line = bytes.toString().trim().split(/\r?\n/)[0] ?? '';
   // `echo $INVITATION` with an unset variable must not start a new cluster.
   if (line === '' && bytes.length > 0)
     throw usageError('the invitation on standard input is blank. To start a new cluster, add </dev/null');

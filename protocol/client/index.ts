@@ -4,8 +4,8 @@ import { LIMITS } from '../limits.js';
 import { bindContext, detachEnv } from '../platform/async-context.js';
 import { realEnv } from '../platform/real-env.js';
 import { SecretStore } from '../secrets/secret-store.js';
-import { decodeAsciiText } from '../secrets/secret-text.js';
 import { SecretNetwork } from '../tls/secret-network.js';
+import { UTF8_ADVICE } from '../util/text-decoding.js';
 import { Client } from './cluster.js';
 import { createKeepaliveHandle } from './keepalive/thread.js';
 import { CLUSTER_OPTIONS, checkNodes } from './options.js';
@@ -76,8 +76,12 @@ function parseCa(ca: unknown): string | undefined {
   if (ca === undefined) return undefined;
   // The type does not allow an array, but `tls.connect()` accepts one, so applications may rely on it.
   if (Array.isArray(ca)) return ca.map(parseCa).join('\n');
-  if (typeof ca === 'string' || ArrayBuffer.isView(ca)) return decodeAsciiText(ca).replace(/^\uFEFF/, '');
-  return throwInvalid(`\`ca\` must be PEM text as a string or a Buffer, got ${describeValue(ca)}`);
+  if (typeof ca !== 'string' && !ArrayBuffer.isView(ca))
+    return throwInvalid(`\`ca\` must be PEM text as a string or a Buffer, got ${describeValue(ca)}`);
+  const text = typeof ca === 'string' ? ca : new TextDecoder().decode(ca as Uint8Array);
+  return text.includes('\0')
+    ? throwInvalid(`\`ca\` is not PEM text in UTF-8; ${UTF8_ADVICE}`)
+    : text.replace(/^\uFEFF/, '');
 }
 
 function checkSettings({ cluster, clientId, follow, ttl_ms }: ClientSettings): void {

@@ -61,7 +61,7 @@ export interface ConnectOptions {
    */
   readonly follow?: boolean;
   /**
-   * The user's secret, as printed by `concord user`. A cluster with TLS requires it. Bytes can be UTF-8 or UTF-16. A
+   * The user's secret, as printed by `concord user`. A cluster with TLS requires it. Bytes must be UTF-8. A
    * function is called for each new connection, and can be async. If the function fails at a reconnect, or takes more
    * than 5 s, the client emits a process warning and retries. With a secret, the client sends nothing to a node of
    * another cluster. Default: none (no TLS).

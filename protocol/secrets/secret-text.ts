@@ -1,5 +1,6 @@
-/** Decodes secrets as users store them, explains why a value is not a secret, and removes secrets from text. */
+/** Parses secrets as users store them, explains why a value is not a secret, and removes secrets from text. */
 import { ConcordError } from '../errors.js';
+import { UTF8_ADVICE } from '../util/text-decoding.js';
 import { parseSecret, parseSecretList, type Secret } from './secret.js';
 
 /** The secrets of one user. There are two while the cluster changes its CA. */
@@ -10,7 +11,7 @@ export const SECRET_BYTES_MAX = 65_536;
 
 const SECRET_FORMAT_HINT = 'user@cluster/ followed by 43 characters';
 
-/** Parses UTF-8 or UTF-16 text. @throws ConcordError INVALID, which names `origin` but never quotes the value */
+/** Bytes must be UTF-8. @throws ConcordError INVALID, which names `origin` but never quotes the value */
 export function parseSecrets(value: unknown, origin: string): Secrets {
   const invalidSecret = (problem: string) => new ConcordError('INVALID', `${origin} ${problem}`);
   if (typeof value !== 'string' && !ArrayBuffer.isView(value))
@@ -19,26 +20,15 @@ export function parseSecrets(value: unknown, origin: string): Secrets {
     throw invalidSecret(
       `is larger than ${SECRET_BYTES_MAX / 1024} KiB, so it cannot be a secret; expected ${SECRET_FORMAT_HINT}`,
     );
-  const text = decodeAsciiText(value).trim();
+  const text = (typeof value === 'string' ? value : new TextDecoder().decode(value as Uint8Array)).trim();
   const secrets = parseSecretList(text);
   if (secrets === undefined) throw invalidSecret(describeInvalidSecret(text));
   return secrets;
 }
 
-/**
- * Decodes ASCII text that was saved as UTF-8 or as UTF-16 of either byte order, with or without a byte order mark.
- * Dropping the zero bytes also handles a file to which a shell has appended a line in another encoding, and UTF-16
- * that an application has already read as UTF-8.
- */
-export function decodeAsciiText(value: string | ArrayBufferView): string {
-  const text =
-    typeof value === 'string' ? value : Buffer.from(value.buffer, value.byteOffset, value.byteLength).toString();
-  // UTF-8 decoding turns the byte order mark of UTF-16 into two replacement characters.
-  return text.includes('\0') ? text.replace(/\uFFFD{2}|\0/g, '') : text.replace(/^\uFFFD{2}$/, '');
-}
-
 function describeInvalidSecret(text: string): string {
   if (text === '') return `is empty; expected a secret: ${SECRET_FORMAT_HINT}`;
+  if (/[\0\uFFFD]/.test(text)) return `is not UTF-8 text; ${UTF8_ADVICE}`;
   if (/^\\?["'`‘’“”]|["'`‘’“”]$/.test(text)) return 'holds a value in quotes; remove the quotes';
   if (text.includes('-----BEGIN '))
     return `holds a PEM certificate or key instead of a secret; expected ${SECRET_FORMAT_HINT}`;

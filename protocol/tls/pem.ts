@@ -1,30 +1,17 @@
 /** Parses certificate and key files, and explains common errors in their format. */
 import { X509Certificate } from 'node:crypto';
-import { decodeAsciiText } from '../secrets/secret-text.js';
 
 /** The name of the setting that gives a PEM file's path. */
 export type PemSettingName = 'cert' | 'key' | 'ca';
 
 const CERTIFICATE_BLOCK = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
-const DER_SEQUENCE = 0x30;
-/** A PKCS#12 file is a sequence that begins with the version number 3. */
-const PKCS12_HEADER = /^30(?:80|81..|82....|83......)020103/;
+const PKCS12_FLAGS = { cert: '-nokeys', key: '-nocerts -nodes', ca: '-nokeys -cacerts' } as const;
 
-/** Decodes UTF-8 or UTF-16, with any line endings. @throws Error if the file is in a binary format */
+/** Accepts any line endings, and the byte order marks of concatenated files. @throws Error if the file is not text */
 export function decodePem(name: PemSettingName, bytes: Buffer): string {
-  const text = decodeAsciiText(bytes)
-    .replace(/\uFEFF/g, '')
-    .replace(/\r\n?/g, '\n');
-  if (bytes[0] !== DER_SEQUENCE || text.includes('-----BEGIN ')) return text;
-  if (PKCS12_HEADER.test(bytes.toString('hex', 0, 8))) {
-    const flags = { cert: '-nokeys', key: '-nocerts -nodes', ca: '-nokeys -cacerts' }[name];
-    throw new Error(
-      `${name} is a PKCS#12 file, not PEM: convert it with \`openssl pkcs12 -in FILE ${flags} -out ${name}.pem\``,
-    );
-  }
-  const subcommand = name === 'key' ? 'pkey' : 'x509';
+  if (!bytes.includes(0)) return bytes.toString().replaceAll('\uFEFF', '').replace(/\r\n?/g, '\n');
   throw new Error(
-    `${name} is in DER format, not PEM: convert it with \`openssl ${subcommand} -inform DER -in FILE -out ${name}.pem\``,
+    `${name} is not PEM text in UTF-8: convert DER with \`openssl ${name === 'key' ? 'pkey' : 'x509'} -inform DER -in FILE\`, PKCS#12 with \`openssl pkcs12 -in FILE ${PKCS12_FLAGS[name]}\`, or UTF-16 with \`iconv -f UTF-16 -t UTF-8 FILE\``,
   );
 }
 

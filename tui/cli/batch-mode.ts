@@ -1,5 +1,6 @@
 /** The `concord run` subcommand: reads batch files, runs them on a cluster, prints reports and handles interrupts. */
 import { once } from 'node:events';
+import type { FileMistake } from '../../protocol/config/yaml-file.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { errorReply } from '../commands/runtime/execute.js';
 import { renderText } from '../commands/runtime/render.js';
@@ -27,7 +28,6 @@ import {
   type ReportStyle,
 } from '../tools/batch/report-text.js';
 import { runBatch } from '../tools/batch/run-batch.js';
-import type { BatchError } from '../tools/batch/source.js';
 import { type BatchTotals, createSyntheticReply } from '../tools/batch/step-result.js';
 import { BatchSessions, chooseTarget, describeTarget } from '../tools/batch/target.js';
 
@@ -170,7 +170,7 @@ function roundTotals(totals: BatchTotals): BatchTotals {
 
 export function formatBatchError(error: unknown, file: string, place?: CommandPlace): string {
   if (error instanceof ConcordError && error.code === 'BAD_CONFIG' && Array.isArray(error.details['mistakes']))
-    return formatBatchErrors(file, error.details['mistakes'] as BatchError[], Number(error.details['count']));
+    return formatBatchErrors(file, error.details['mistakes'] as FileMistake[], Number(error.details['count']));
   return renderText(errorReply('', error, null, place), null);
 }
 

@@ -3,23 +3,22 @@ import { X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { dirname, isAbsolute, join, resolve } from 'node:path';
 import * as yaml from 'yaml';
-import { type FileMistake, formatMistake, traceMistakes } from '../../protocol/config/file-mistakes.js';
 import {
   filterValidAddresses,
   MEMBER_ADDRESSES_FILE,
   readMemberAddresses,
 } from '../../protocol/config/member-addresses.js';
 import { adviseQuotes } from '../../protocol/config/setting-text.js';
-import { YamlFile } from '../../protocol/config/yaml-file.js';
+import { type FileMistake, formatMistake, YamlFile } from '../../protocol/config/yaml-file.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { isAddress } from '../../protocol/platform/address.js';
 import { describeSystemError } from '../../protocol/platform/system-error.js';
 import { parseSecrets } from '../../protocol/secrets/secret-text.js';
 import { keyIdOf } from '../../protocol/tls/chain.js';
+import { findClosestName } from '../../protocol/util/closest-name.js';
 import { splitList } from '../../protocol/util/comma-list.js';
-import { decodeTextFile, TextDecodingError } from '../../protocol/util/text-decoding.js';
+import { decodeText, TextDecodingError } from '../../protocol/util/text-decoding.js';
 import { homeDirectory } from '../platform/home-directory.js';
-import { findClosestName } from '../syntax/closest-name.js';
 import { readSecretFile } from './secret-file.js';
 
 /** Returns the path of this user's `clusters.yaml`. As XDG requires, a relative `XDG_CONFIG_HOME` is ignored. */
@@ -34,14 +33,9 @@ export interface NamedCluster {
 
 /** Reads a cluster's entry: addresses, or `nodes` and `secret_file`. @throws ConcordError USAGE, BAD_CONFIG */
 export function findNamedCluster(name: string, file: string): NamedCluster {
-  const text = readClustersText(file);
-  const { clusters, errors } = parseClusters(text, name);
-  if (errors.length > 0) {
-    // A mistake in another entry does not prevent a connection, but it rules out a wrong repair of the syntax.
-    const validate = (edited: string) => parseClusters(edited, name, errors[0]?.isSyntax).errors;
-    const mistakes = traceMistakes(text, errors, { validate, keys: ENTRY_KEYS });
-    throw new ConcordError('BAD_CONFIG', mistakes.map((mistake) => formatMistake(file, mistake)).join('; '));
-  }
+  const { clusters, errors } = parseClusters(readClustersText(file), name);
+  if (errors.length > 0)
+    throw new ConcordError('BAD_CONFIG', errors.map((error) => formatMistake(file, error)).join('; '));
   if (Object.hasOwn(clusters, name)) {
     const { nodes, secret_file } = toFields(clusters[name]);
     const secretFile = secret_file === undefined ? null : resolveSecretPath(String(secret_file), file);
@@ -93,7 +87,7 @@ function isMap(value: unknown): value is Readonly<Record<string, unknown>> {
 /** Returns '' if the file does not exist. */
 function readClustersText(file: string): string {
   try {
-    return decodeTextFile(readFileSync(file));
+    return decodeText(readFileSync(file));
   } catch (error) {
     if (error instanceof TextDecodingError) throw new ConcordError('BAD_CONFIG', `${file}, ${error.message}`);
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return '';
@@ -104,11 +98,10 @@ function readClustersText(file: string): string {
 const ENTRY_KEYS = ['nodes', 'secret_file'];
 const EXPECTED_LINES = 'expected lines such as "prod: host:port,host:port"';
 
-/** Parses `clusters.yaml`, and validates the entry `name`, or all entries if `validatesAll` is true. */
+/** Parses `clusters.yaml`, and validates only the entry `name`: a mistake in another must not prevent a connection. */
 function parseClusters(
   text: string,
   name: string,
-  validatesAll = false,
 ): { readonly clusters: Readonly<Record<string, unknown>>; readonly errors: readonly FileMistake[] } {
   const parsed = new YamlFile(yaml, text);
   const contents = parsed.read();
@@ -117,8 +110,7 @@ function parseClusters(
   const ownIndex = text.split('\n').findIndex((line) => /^[\s-]*([^\s:=]*)/.exec(line)?.[1] === name);
   if (!isMap(clusters) || (ownIndex !== -1 && !Object.hasOwn(clusters, name) && !ENTRY_KEYS.includes(name)))
     return { clusters: {}, errors: [{ line: Math.max(1, ownIndex + 1), column: 1, message: EXPECTED_LINES }] };
-  const names = Object.keys(clusters).filter((other) => validatesAll || other === name);
-  return { clusters, errors: names.flatMap((other) => validateEntry(other, clusters[other], parsed)) };
+  return { clusters, errors: Object.hasOwn(clusters, name) ? validateEntry(name, clusters[name], parsed) : [] };
 }
 
 function validateEntry(name: string, entry: unknown, parsed: YamlFile): FileMistake[] {
@@ -126,7 +118,7 @@ function validateEntry(name: string, entry: unknown, parsed: YamlFile): FileMist
   const errorAt = (key: string, message: string) => ({ ...parsed.locateKey([name, key]), message });
   const [unknownKey] = Object.keys(unknownFields);
   if (unknownKey !== undefined)
-    return [{ ...errorAt(unknownKey, `${name}: unknown key ${unknownKey}; use nodes or secret_file`), unknownKey }];
+    return [errorAt(unknownKey, `${name}: unknown key ${unknownKey}; use nodes or secret_file`)];
   if (secret_file !== undefined && (typeof secret_file !== 'string' || secret_file === ''))
     return [errorAt('secret_file', `${name}: secret_file must be the path of a file${adviseQuotes(secret_file)}`)];
   const addresses = toAddresses(nodes);

@@ -5,7 +5,6 @@
 import { accessSync, constants, readFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import * as yaml from 'yaml';
-import { formatMistake, traceMistakes } from '../../protocol/config/file-mistakes.js';
 import {
   filterValidAddresses,
   MEMBER_ADDRESSES_FILE,
@@ -15,14 +14,14 @@ import { fitMemorySettings } from '../../protocol/config/memory-settings.js';
 import { parseQuantity } from '../../protocol/config/quantity.js';
 import { splitPeers, unquote } from '../../protocol/config/setting-text.js';
 import { NODE_CONFIG_FILE, SETTINGS, toEnvVarName } from '../../protocol/config/settings.js';
-import { YamlFile } from '../../protocol/config/yaml-file.js';
+import { formatMistake, YamlFile } from '../../protocol/config/yaml-file.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { toLocalAddress } from '../../protocol/platform/address.js';
 import { readMemoryLimit } from '../../protocol/platform/memory-limit.js';
 import type { CertificatePaths } from '../../protocol/tls/certificate-files.js';
 import { splitList } from '../../protocol/util/comma-list.js';
-import { decodeTextFile } from '../../protocol/util/text-decoding.js';
+import { decodeText } from '../../protocol/util/text-decoding.js';
 import { tryOr } from '../platform/control-flow.js';
 import type { LoginSource } from './login.js';
 
@@ -142,13 +141,11 @@ function parsePeers(peers: unknown): string[] {
 function readSettings(file: string): Readonly<Record<string, unknown>> {
   let text: string;
   try {
-    text = decodeTextFile(readFileSync(file));
+    text = decodeText(readFileSync(file));
   } catch (error) {
     throw new ConcordError('BAD_CONFIG', `${file}: ${(error as Error).message}`);
   }
   const contents = new YamlFile(yaml, text).read();
   if ('value' in contents) return (contents.value ?? {}) as Readonly<Record<string, unknown>>;
-  const validate = (edited: string) => new YamlFile(yaml, edited).errors;
-  const mistakes = traceMistakes(text, contents.errors, { validate, keys: [] });
-  throw new ConcordError('BAD_CONFIG', mistakes.map((mistake) => formatMistake(file, mistake)).join('; '));
+  throw new ConcordError('BAD_CONFIG', contents.errors.map((error) => formatMistake(file, error)).join('; '));
 }

@@ -5,12 +5,12 @@ import { gateDownloads } from '../../protocol/client/session/chunked/download-ga
 import type { CallOptions, CallResponse, Cluster, Trace, TraceReport } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { type Fence, formatFence } from '../../protocol/schema/fence.js';
+import { findClosestName } from '../../protocol/util/closest-name.js';
 import type { SecretTemplate } from '../config/login.js';
 import { formatRetryNotice } from '../format/retry-notice.js';
 import { withTimeout } from '../platform/control-flow.js';
 import type { Supervisor } from '../supervisor/types.js';
 import { type CommandPlace, DEFAULT_PLACE, type Text } from '../syntax/advice.js';
-import { findClosestName } from '../syntax/closest-name.js';
 import { uploadTimeOf, WAIT_MS_MAX } from '../syntax/limits.js';
 import { compareNames } from '../syntax/names.js';
 import { waitForBootstrap } from './bootstrap-wait.js';

@@ -11,7 +11,7 @@ import { LINE_BYTES_MAX } from '../syntax/limits.js';
 import { formatNames } from '../syntax/names.js';
 import { EXIT } from './exit-code.js';
 import { splitLines } from './line-splitter.js';
-import { runLines } from './run-lines.js';
+import { type LineModeOptions, runLines } from './run-lines.js';
 import { standardError, standardOutput } from './standard-streams.js';
 
 /** Nodes that an interactive session starts accept faults: they listen on loopback, and stop when it ends. */
@@ -63,7 +63,7 @@ export function createClusterHandle(options: GlobalOptions, defaultFaults?: Faul
 
 async function runAndDisconnect(
   handle: ClusterHandle,
-  lines: Iterable<string> | AsyncIterable<string>,
+  lines: LineModeOptions['lines'],
   options: GlobalOptions,
   { interactive, input }: { readonly interactive: boolean; readonly input: Readable | null },
 ): Promise<number> {

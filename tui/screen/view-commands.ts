@@ -1,4 +1,6 @@
 /** Runs the typed commands that change what the TUI displays. Like keys, they print nothing unless they fail. */
+
+import { findClosestName } from '../../protocol/util/closest-name.js';
 import { ownValue } from '../../protocol/util/records.js';
 import { PANEL_CHOICES } from '../commands/definitions/screen.js';
 import { type CommandName, type ParsedCommand, tryParseCommand } from '../commands/parser/index.js';
@@ -7,7 +9,6 @@ import { errorReply } from '../commands/runtime/execute.js';
 import type { Reply } from '../commands/runtime/reply.js';
 import { requireNode } from '../connection/command-call.js';
 import { followNodeLogs, type NodeWatcher } from '../health/node-logs.js';
-import { findClosestName } from '../syntax/closest-name.js';
 import { quoteTruncated, usageError } from '../syntax/usage-error.js';
 import type { ScreenContext } from './screen-context.js';
 import { BROWSER_KEY } from './state/browser-keys.js';

@@ -3,14 +3,14 @@ import { existsSync, readFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import * as yaml from 'yaml';
 import * as z from 'zod';
-import { type FileMistake, traceMistakes } from '../../protocol/config/file-mistakes.js';
 import { type BaseUnit, describeUnits, parseQuantity } from '../../protocol/config/quantity.js';
 import { adviseQuotes, findStrayPathText } from '../../protocol/config/setting-text.js';
-import { findVersionMismatch, YamlFile } from '../../protocol/config/yaml-file.js';
+import { type FileMistake, findVersionMismatch, YamlFile } from '../../protocol/config/yaml-file.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { describeSystemError } from '../../protocol/platform/system-error.js';
 import { REPLICAS_MAX, ZONE_PATTERN, ZONE_RULE } from '../../protocol/schema/primitives/replication.js';
-import { decodeTextFile, TextDecodingError } from '../../protocol/util/text-decoding.js';
+import { didYouMean } from '../../protocol/util/closest-name.js';
+import { decodeText, TextDecodingError } from '../../protocol/util/text-decoding.js';
 import { NAME_PATTERN, NAME_RULE_TEXT } from '../syntax/names.js';
 import { LOCAL_NODES_MAX, type NodeAddress } from './types.js';
 
@@ -109,7 +109,7 @@ function quantitySchema(unit: BaseUnit, min: number, max: number) {
 export function readConfig(file: string): LocalClusterConfig {
   let text: string;
   try {
-    text = decodeTextFile(readFileSync(file));
+    text = decodeText(readFileSync(file));
   } catch (error) {
     if (error instanceof TextDecodingError) throw configError(file, error, '', error.problem);
     throw new ConcordError('BAD_CONFIG', `cannot read ${file}: ${describeSystemError(error)}`, {
@@ -132,10 +132,9 @@ export function parseConfig(text: string, file: string): LocalClusterConfig {
   }
   const { options, errors } = validateConfig(text, file);
   if (options === undefined) {
-    const validate = (edited: string) => validateConfig(edited, file).errors;
-    const [mistake] = traceMistakes(text, errors, { validate, keys: Object.keys(configSchema.shape) });
+    const [mistake] = errors;
     if (mistake === undefined) throw new Error('configuration validation failed without reporting a cause');
-    throw configError(file, mistake, 'field' in mistake ? mistake.field : '', mistake.message);
+    throw configError(file, mistake, mistake.field, mistake.message);
   }
   const { version: _, cluster, data, nodes, stop_grace_ms, http_offset, zones, ...settings } = options;
   return {
@@ -182,10 +181,14 @@ function validateConfig(
     const stray = existsSync(resolve(dirname(file), data)) ? null : findStrayPathText(data);
     return stray === null ? { options: result.data, errors: [] } : { errors: [errorAt(['data'], stray)] };
   }
-  const errors = result.error.issues.flatMap((issue): ConfigMistake[] => {
+  // A misspelled option also causes the error that the correct one is missing.
+  const unknown = result.error.issues.filter(({ code }) => code === 'unrecognized_keys');
+  const errors = (unknown.length > 0 ? unknown : result.error.issues).flatMap((issue): ConfigMistake[] => {
     const { code, path } = issue;
     if (code === 'unrecognized_keys')
-      return issue.keys.map((key) => ({ ...errorAt([...path, key], 'unknown option'), unknownKey: key }));
+      return issue.keys.map((key) =>
+        errorAt([key], `unknown option${didYouMean(key, Object.keys(configSchema.shape))}`),
+      );
     if (path.length === 0) return [errorAt([], 'expected options such as "version: 1"')];
     const [name] = path.map(String);
     if (!parsed.document.hasIn(path) && name !== undefined && name in REQUIRED_EXAMPLES && path.length === 1)
@@ -195,7 +198,7 @@ function validateConfig(
     const [inner] = code === 'invalid_key' ? issue.issues : [];
     return [errorAt(path, inner?.message ?? issue.message)];
   });
-  return { errors };
+  return { errors: errors.sort((a, b) => a.line - b.line) };
 }
 
 function configError(

@@ -44,7 +44,7 @@ describe('secrets with a real node', () => {
   }
 
   it('reports why an async secret function fails on reconnect, and recovers', async () => {
-    let source = async (): Promise<Uint8Array> => Buffer.from(secret, 'utf16le');
+    let source = async (): Promise<Uint8Array> => Buffer.from(secret);
     const validSource = source;
     const client = await tlsCluster.cluster.client({ secret: () => source(), ca: Buffer.from(tlsCluster.ca) });
     await client.queue('jobs').produce(1);

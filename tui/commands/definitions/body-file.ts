@@ -3,7 +3,7 @@ import { open } from 'node:fs/promises';
 import { ConcordError } from '../../../protocol/errors.js';
 import { describeSystemError } from '../../../protocol/platform/system-error.js';
 import { JOB_CHUNK_SERVICE } from '../../../protocol/schema/services/queues/job-chunks.js';
-import { decodeTextFile, TextDecodingError } from '../../../protocol/util/text-decoding.js';
+import { decodeText, TextDecodingError } from '../../../protocol/util/text-decoding.js';
 import type { CommandCall } from '../../connection/command-call.js';
 import { parseJson } from '../../syntax/json.js';
 import { isBullMQ } from './queues/bullmq-queues.js';
@@ -36,7 +36,7 @@ export async function readJsonFile(path: string, call?: CommandCall): Promise<un
   const bytes = await readBodyFile(path, call);
   let text = '';
   try {
-    text = decodeTextFile(bytes);
+    text = decodeText(bytes);
     return parseJson(text);
   } catch (error) {
     if (error instanceof TextDecodingError) throw new ConcordError('INVALID', `${path}, ${error.message}`);

@@ -1,6 +1,6 @@
 /** Suggests a command for an unknown name: the equivalent of another tool's command, or the closest spelling. */
 import type { ConcordError } from '../../../protocol/errors.js';
-import { findClosestName } from '../../syntax/closest-name.js';
+import { findClosestName } from '../../../protocol/util/closest-name.js';
 import { quoteTruncated, unknownCommandError } from '../../syntax/usage-error.js';
 import { listCommands, listNamesAndAliases, resolveCommandName } from './command-lookup.js';
 import { FOREIGN_COMMANDS } from './foreign-commands.js';

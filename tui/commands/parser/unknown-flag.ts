@@ -1,7 +1,7 @@
 /** Explains a flag that a command does not accept, and suggests the flag that the user may have meant. */
 import type { ConcordError } from '../../../protocol/errors.js';
+import { findClosestName } from '../../../protocol/util/closest-name.js';
 import { advice, suggest } from '../../syntax/advice.js';
-import { findClosestName } from '../../syntax/closest-name.js';
 import type { CliCommandSpec } from '../../syntax/command-spec.js';
 import { type LexedLine, splitInlineFlag, type Token } from '../../syntax/lexer.js';
 import { usageError } from '../../syntax/usage-error.js';

@@ -1,4 +1,6 @@
 /** Compiles the steps of one client in execution order, so that the variables available to each step are known. */
+
+import { didYouMean } from '../../../protocol/util/closest-name.js';
 import type { BatchClient, BatchStep, Repetition, RunStep } from './batch.js';
 import type { Expectation } from './expectation.js';
 import { fillCommand } from './fill-command.js';
@@ -6,7 +8,7 @@ import { BATCH_LIMITS } from './limits.js';
 import { type CommandProblem, checkCommand } from './plain-batch.js';
 import { BUILT_IN_VARIABLES, type QuantityReader } from './quantities.js';
 import type { RawClient, RawRunStep, RawStep } from './schema.js';
-import { type BatchErrors, type BatchSource, didYouMean, type ValuePath } from './source.js';
+import type { BatchErrors, BatchSource, ValuePath } from './source.js';
 import { createLiteralTemplate, listVariables, parseTemplate, type Template, TemplateSyntaxError } from './template.js';
 import { reportUndefinedVariable } from './undefined-variables.js';
 

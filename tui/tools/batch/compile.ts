@@ -2,8 +2,8 @@
 import { dirname, resolve } from 'node:path';
 import { LIMITS } from '../../../protocol/limits.js';
 import { isAddress } from '../../../protocol/platform/address.js';
+import { didYouMean, findClosestName } from '../../../protocol/util/closest-name.js';
 import { splitList } from '../../../protocol/util/comma-list.js';
-import { findClosestName } from '../../syntax/closest-name.js';
 import {
   type BarrierStep,
   type Batch,
@@ -19,7 +19,7 @@ import { BATCH_LIMITS } from './limits.js';
 import { DEFAULT_CLIENT_NAME, formatStepLimitError } from './plain-batch.js';
 import { BUILT_IN_VARIABLES, QuantityReader } from './quantities.js';
 import type { RawBatch, RawClient } from './schema.js';
-import { type BatchErrors, type BatchSource, didYouMean, type ValuePath } from './source.js';
+import type { BatchErrors, BatchSource, ValuePath } from './source.js';
 
 export interface CompileContext {
   readonly file: string;

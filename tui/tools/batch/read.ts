@@ -3,11 +3,11 @@ import { closeSync, openSync, readSync } from 'node:fs';
 import { basename, extname } from 'node:path';
 import * as yaml from 'yaml';
 import type * as z from 'zod';
-import { type FileMistake, traceMistakes } from '../../../protocol/config/file-mistakes.js';
-import { findVersionMismatch, YamlFile } from '../../../protocol/config/yaml-file.js';
+import { type FileMistake, findVersionMismatch, YamlFile } from '../../../protocol/config/yaml-file.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import { describeSystemError } from '../../../protocol/platform/system-error.js';
-import { decodeTextFile, TextDecodingError } from '../../../protocol/util/text-decoding.js';
+import { didYouMean } from '../../../protocol/util/closest-name.js';
+import { decodeText, TextDecodingError } from '../../../protocol/util/text-decoding.js';
 import { isBlankLine } from '../../syntax/lexer.js';
 import type { Batch } from './batch.js';
 import { type CompileContext, compileBatch } from './compile.js';
@@ -15,8 +15,8 @@ import { BATCH_LIMITS } from './limits.js';
 import { patchSchemaErrors } from './patch.js';
 import { parsePlainBatch } from './plain-batch.js';
 import { BATCH_FORMAT_VERSION, batchSchema } from './schema.js';
-import { BatchErrors, BatchSource, didYouMean, invalidBatchError } from './source.js';
-import { findFoldedSteps, findHiddenText, STEP_RULES } from './step-mistakes.js';
+import { BatchErrors, BatchSource, invalidBatchError } from './source.js';
+import { findFoldedSteps, findHiddenText } from './step-mistakes.js';
 import { normalizeNumbers } from './yaml-numbers.js';
 
 export interface BatchReadOptions {
@@ -34,9 +34,7 @@ export function parseBatch(text: string, file: string, { set }: BatchReadOptions
   if (STRUCTURED_EXTENSIONS.includes(extname(file).toLowerCase()) || isStructuredText(text)) {
     const { batch, errors } = parseStructuredBatch(text, file, set);
     if (batch !== null && errors.length === 0) return batch;
-    const validate = (edited: string) => parseStructuredBatch(edited, file, set).errors;
-    const keys = [...new Set([...KNOWN_KEYS, ...CONDITION_KEYS])];
-    throw invalidBatchError(file, traceMistakes(text, errors, { validate, keys, rules: STEP_RULES }));
+    throw invalidBatchError(file, errors);
   }
   const [firstOverride] = set.keys();
   if (firstOverride !== undefined)
@@ -73,7 +71,7 @@ function readText(file: string): string {
       `${file} exceeds the maximum batch file size of ${BATCH_LIMITS.file_bytes_max} bytes`,
     );
   try {
-    return decodeTextFile(buffer.subarray(0, length));
+    return decodeText(buffer.subarray(0, length));
   } catch (error) {
     if (!(error instanceof TextDecodingError)) throw error;
     throw invalidBatchError(file, [{ line: error.line, column: error.column, message: error.problem }]);
@@ -119,7 +117,7 @@ function addIssue(issue: z.core.$ZodIssue, source: BatchSource, errors: BatchErr
   if (issue.code === 'unrecognized_keys') {
     for (const key of issue.keys) {
       const path = [...issue.path, key];
-      errors.add(source.locateKey(path), `unexpected key ${key}${hintForUnknownKey(key, path)}`, key);
+      errors.add(source.locateKey(path), `unexpected key ${key}${hintForUnknownKey(key, path)}`);
     }
     return;
   }

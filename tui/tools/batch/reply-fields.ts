@@ -1,8 +1,8 @@
 /** Looks up reply fields by their path in the `--json` output, such as `result.id` or `error.details.leader`. */
 
+import { findClosestName } from '../../../protocol/util/closest-name.js';
 import type { Reply } from '../../commands/runtime/reply.js';
 import { tryOr } from '../../platform/control-flow.js';
-import { findClosestName } from '../../syntax/closest-name.js';
 import { formatValue, toJson } from '../../syntax/format-value.js';
 import { parseJson } from '../../syntax/json.js';
 import { type FixedFields, getFixedFields } from './fixed-fields.js';

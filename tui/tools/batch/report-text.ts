@@ -1,5 +1,6 @@
 /** The human-readable report of a batch: one line per step, a diff for each failure, and a summary. */
 
+import type { FileMistake } from '../../../protocol/config/yaml-file.js';
 import { redactSecrets } from '../../../protocol/secrets/secret-text.js';
 import { renderText } from '../../commands/runtime/render.js';
 import type { Reply } from '../../commands/runtime/reply.js';
@@ -10,7 +11,6 @@ import { wrapText } from '../../terminal/cells.js';
 import { formatElapsed } from './attempt.js';
 import type { Batch } from './batch.js';
 import { DIFF_LINE_LENGTH_MAX, formatDiff } from './diff.js';
-import type { BatchError } from './source.js';
 import type { BatchTotals, StepResult } from './step-result.js';
 
 export interface ReportStyle {
@@ -83,7 +83,7 @@ export function formatBatchSummary(batch: Batch, totals: BatchTotals, style: Rep
   return colourize(`${batch.name}: ${summary}; ${tail}`, missed === 0 ? 'warn' : 'bad', style);
 }
 
-export function formatBatchErrors(file: string, errors: readonly BatchError[], count: number): string {
+export function formatBatchErrors(file: string, errors: readonly FileMistake[], count: number): string {
   const lines = errors.map(
     ({ line, column, message }) => `${file}:${line}:${column}: ${escapeHidden(redactSecrets(message))}`,
   );

@@ -3,11 +3,10 @@ import * as z from 'zod';
 import { adviseQuotes } from '../../../protocol/config/setting-text.js';
 import { CODES, isErrorCode } from '../../../protocol/errors.js';
 import { REPLICAS_MAX } from '../../../protocol/schema/primitives/replication.js';
-import { findClosestName } from '../../syntax/closest-name.js';
+import { didYouMean, findClosestName } from '../../../protocol/util/closest-name.js';
 import { type Expectation, isRegexLiteral, parsePattern } from './expectation.js';
 import { BATCH_LIMITS } from './limits.js';
 import { findFieldPathError } from './reply-fields.js';
-import { didYouMean } from './source.js';
 import { VARIABLE_NAME_PATTERN } from './template.js';
 
 export const BATCH_FORMAT_VERSION = 1;

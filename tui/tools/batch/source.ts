@@ -1,19 +1,13 @@
 /** Maps the values of a batch file to their lines and columns, and collects the errors found in the file. */
 import { isAlias, isMap, isScalar, isSeq, type Node } from 'yaml';
-import type { FileMistake } from '../../../protocol/config/file-mistakes.js';
-import type { YamlFile } from '../../../protocol/config/yaml-file.js';
+import type { FileMistake, YamlFile } from '../../../protocol/config/yaml-file.js';
 import { ConcordError } from '../../../protocol/errors.js';
-import { findClosestName } from '../../syntax/closest-name.js';
 import { BATCH_LIMITS } from './limits.js';
 
 /** The line and column both start at 1. */
 export interface SourceLocation {
   readonly line: number;
   readonly column: number;
-}
-
-export interface BatchError extends SourceLocation {
-  readonly message: string;
 }
 
 /** The keys and indexes that lead from the root of a document to a value. */
@@ -26,8 +20,8 @@ export class BatchErrors {
     return [...this.#errors.values()];
   }
 
-  add({ line, column }: SourceLocation, message: string, unknownKey?: string): void {
-    this.#errors.set(`${line}:${column} ${message}`, { line, column, message, ...(unknownKey && { unknownKey }) });
+  add({ line, column }: SourceLocation, message: string): void {
+    this.#errors.set(`${line}:${column} ${message}`, { line, column, message });
   }
 
   /** Records only the first of the errors that have the same `cause`, such as the uses of one undefined name. */
@@ -36,10 +30,8 @@ export class BatchErrors {
   }
 }
 
-export function invalidBatchError(file: string, errors: readonly BatchError[]): ConcordError {
-  const all = errors
-    .map(({ line, column, message }) => ({ line, column, message }))
-    .sort((a, b) => a.line - b.line || a.column - b.column);
+export function invalidBatchError(file: string, errors: readonly FileMistake[]): ConcordError {
+  const all = errors.toSorted((a, b) => a.line - b.line || a.column - b.column);
   const [first] = all;
   const location = first === undefined ? file : `${file}:${first.line}:${first.column}`;
   const more = all.length > 1 ? ` (and ${all.length - 1} more)` : '';
@@ -119,10 +111,4 @@ export class BatchSource {
     }
     return { node, offset };
   }
-}
-
-/** The suffix of an error message that suggests the nearest of `names`, or '' if none is near. */
-export function didYouMean(typed: string, names: readonly string[], format = (name: string) => name): string {
-  const suggestion = findClosestName(typed, names);
-  return suggestion === undefined ? '' : `; did you mean ${format(suggestion)}?`;
 }

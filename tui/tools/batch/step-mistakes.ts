@@ -1,24 +1,7 @@
-/** Mistakes in the steps of a batch file that are valid YAML, or that only this format can correct. */
+/** Mistakes in the steps of a batch file that are valid YAML. */
 import { isPair, isScalar, type Scalar, visit } from 'yaml';
-import type { FileMistake } from '../../../protocol/config/file-mistakes.js';
-import type { RepairRule } from '../../../protocol/config/line-repairs.js';
-import type { YamlFile } from '../../../protocol/config/yaml-file.js';
+import type { FileMistake, YamlFile } from '../../../protocol/config/yaml-file.js';
 import type { SourceMessage } from './yaml-numbers.js';
-
-const OTHER_STEP_KEY = /^\s*- (?!(?:run|do|barrier|sleep|vanish|name):)[a-z-]+:/;
-
-export const STEP_RULES: readonly RepairRule[] = [
-  [
-    'a step with options needs `run`',
-    (line, nextLine) =>
-      /^\s*- (?!\w+:)/.test(line) && /^\s*\w+:/.test(nextLine) ? [line.replace('- ', '- run: ')] : [],
-  ],
-  ['a command has no colon after its name', (line) => (OTHER_STEP_KEY.test(line) ? [line.replace(':', '')] : [])],
-  [
-    'the key of a command is `run`',
-    (line) => (/^\s*- (?:cmd|command|exec):/.test(line) ? [line.replace(/\w+/, 'run')] : []),
-  ],
-];
 
 /** YAML appends a list item that is indented too far to the text before it, so that its step would never run. */
 export function findFoldedSteps(file: YamlFile, text: string): FileMistake[] {
@@ -26,7 +9,7 @@ export function findFoldedSteps(file: YamlFile, text: string): FileMistake[] {
     const item = /\n *(?=- [a-z])/.exec(text.slice(start, end));
     if (item === null) return [];
     const message = 'this step continues the text of the line before it: align it with the other steps';
-    return { ...file.locateOffset(start + item.index + item[0].length), message, isSyntax: true };
+    return { ...file.locateOffset(start + item.index + item[0].length), message };
   });
 }
 

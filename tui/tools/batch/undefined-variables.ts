@@ -1,5 +1,5 @@
 /** Reports an undefined variable once, however many steps use it. */
-import { findClosestName } from '../../syntax/closest-name.js';
+import { findClosestName } from '../../../protocol/util/closest-name.js';
 import type { BatchErrors, BatchSource, SourceLocation, ValuePath } from './source.js';
 
 interface VariableUse {

@@ -372,7 +372,11 @@ describe('node configuration', () => {
         CONFIG_YAML.replace('version: 1', 'version: 2'),
         /version: must be 1: run the version of Concord/,
       ],
-      ['with an unknown setting', `${CONFIG_YAML}\nelection: 5\n`, /: election: unknown setting$/],
+      [
+        'with an unknown setting',
+        `${CONFIG_YAML}\nelection: 5\n`,
+        /: election: unknown setting; did you mean election_ms\?$/,
+      ],
       ['that is not valid YAML', '{', /node\.yaml, line 1: /],
       ['that is not valid UTF-8', Buffer.from(`${CONFIG_YAML}# é`, 'latin1'), /line 9, column 3: invalid UTF-8/],
       ['that is not a YAML map', '- 1', /must contain a YAML map of settings/],

@@ -192,8 +192,7 @@ describe('settings input', () => {
     });
 
     it('accepts the quoted form suggested for an unquoted IPv6 address', () => {
-      const suggestion = (task: () => unknown) =>
-        /needs quotes: write `\w+: (\S+)`/.exec(errorMessageOf(task))?.[1] ?? '';
+      const suggestion = (task: () => unknown) => /put quotes .* such as ("\S+")/.exec(errorMessageOf(task))?.[1] ?? '';
       expect(readSettings({ http: suggestion(() => readSettings({ http: '[::1]:80' })) }).config.http).to.equal(
         '[::1]:80',
       );

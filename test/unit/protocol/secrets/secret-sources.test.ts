@@ -17,27 +17,17 @@ const NEXT_SECRET = generateSecret('ann', CLUSTER_IDENTITY).text;
 describe('parsing a secret', () => {
   const utf16 = (text: string) => Buffer.from(text, 'utf16le');
 
-  it('accepts UTF-8 and UTF-16 of both byte orders, with or without a byte order mark', () => {
+  it('accepts a string or UTF-8, with or without a byte order mark', () => {
     for (const text of [SECRET, `${SECRET}\r\n`, `\uFEFF${SECRET}\r\n`])
-      for (const value of [
-        text,
-        Uint8Array.from(Buffer.from(text)),
-        utf16(text),
-        utf16(text).swap16(),
-        `${utf16(text)}`,
-      ])
+      for (const value of [text, Uint8Array.from(Buffer.from(text))])
         expect(parseSecrets(value, 'it')[0].text).to.equal(SECRET);
-  });
-
-  it('accepts a second secret that was appended in another encoding', () => {
-    const bytes = Buffer.concat([Buffer.from(`${SECRET}\n`), utf16(`\uFEFF${NEXT_SECRET}\r\n`)]);
-    expect(parseSecrets(bytes, 'it').map(({ text }) => text)).to.deep.equal([SECRET, NEXT_SECRET]);
   });
 
   it('reports the source and the cause of an error in one line, without the secret', () => {
     const cases: [unknown, string][] = [
       [' \n', 'is empty'],
-      [utf16('\uFEFF'), 'is empty'],
+      [utf16(SECRET), 'iconv -f UTF-16'],
+      [Buffer.concat([Buffer.from(`${SECRET}\n`), utf16(`\uFEFF${NEXT_SECRET}\r\n`)]), 'is not UTF-8'],
       [`"${SECRET}"`, 'in quotes'],
       [`'${SECRET}'\n`, 'in quotes'],
       [`CONCORD_SECRET=${SECRET}`, 'an assignment'],

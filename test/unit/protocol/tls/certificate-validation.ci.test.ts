@@ -118,10 +118,17 @@ describe('certificate file validation', () => {
       /without a newline/,
     ],
     'a truncated ca': [() => ({ ...validFiles, ca: root.ca + issuing.ca.slice(0, 200) }), /ca is truncated/],
-    'a DER file': [() => ({ ...validFiles, cert: new X509Certificate(validFiles.cert).raw }), /cert is in DER format/],
+    'a DER file': [
+      () => ({ ...validFiles, cert: new X509Certificate(validFiles.cert).raw }),
+      /cert is not PEM.*openssl x509 -inform DER/,
+    ],
     'a PKCS#12 file': [
       () => ({ ...validFiles, key: Buffer.from('308204000201033082', 'hex') }),
-      /key is a PKCS#12 file/,
+      /key is not PEM.*openssl pkcs12 -in FILE -nocerts/,
+    ],
+    'a CA that was appended in UTF-16': [
+      () => ({ ...validFiles, ca: Buffer.concat([Buffer.from(root.ca), Buffer.from(issuing.ca, 'utf16le')]) }),
+      /ca is not PEM.*iconv -f UTF-16/,
     ],
     'swapped files': [() => ({ ...validFiles, cert: validFiles.key }), /paths are not swapped/],
   };
@@ -130,13 +137,10 @@ describe('certificate file validation', () => {
       expect(await validate(files())).to.match(cause);
     });
 
-  it('accepts files with a byte order mark, CRLF or UTF-16, and PEM blocks in `cert` without a newline between them', async () => {
+  it('accepts files with a byte order mark or CRLF, and PEM blocks in `cert` without a newline between them', async () => {
     const toWindowsText = (text: string) => `\uFEFF${text.replaceAll('\n', '\r\n')}`;
     const cert = toWindowsText(issued.cert.trim() + issuing.ca);
-    const key = Buffer.from(toWindowsText(issued.key), 'utf16le');
-    expect(await validate({ cert, key, ca: Buffer.from(toWindowsText(root.ca), 'utf16le').swap16() })).to.equal(
-      'accepted',
-    );
+    expect(await validate({ cert, key: toWindowsText(issued.key), ca: toWindowsText(root.ca) })).to.equal('accepted');
   });
 
   it('ignores expired and short-lived copies of a CA certificate in any order, also when it computes the expiry date', async () => {

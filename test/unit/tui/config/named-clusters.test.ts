@@ -47,8 +47,8 @@ describe('named clusters', () => {
     expect(await login({ secretFile: '/run/secret' })).to.deep.equal({ by: 'secret', file: '/run/secret' });
   });
 
-  it('reads clusters.yaml in UTF-16 as written by PowerShell, and rejects invalid UTF-8', async () => {
-    writeFileSync(clustersFilePath(), Buffer.from('\uFEFFprod: a:1\r\n', 'utf16le'));
+  it('reads clusters.yaml with a byte order mark and CRLF, and rejects invalid UTF-8', async () => {
+    writeFileSync(clustersFilePath(), Buffer.from('\uFEFFprod: a:1\r\n'));
     expect(await connect({ connect: ['prod'] })).to.deep.equal(['a:1']);
     writeFileSync(clustersFilePath(), Buffer.from('# n\u00E4chste\nprod: a:1\n', 'latin1'));
     expect(() => findNamedCluster('prod', clustersFilePath())).to.throw('line 1, column 4: invalid UTF-8');

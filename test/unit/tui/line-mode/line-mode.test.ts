@@ -90,16 +90,21 @@ describe('splitting a stream into lines', () => {
     expect(await lines(split)).to.deep.equal(['é€😀', 'last']);
   });
 
-  it('truncates an overlong line to slightly above the limit, so that the caller can still detect it', async () => {
-    const long = 'x'.repeat(1000);
-    const cut = 'x'.repeat(108);
-    expect(await lines([`${long}\nb\n${long}`])).to.deep.equal([cut, 'b', cut]);
-    expect(await lines([...Array(10).fill('x'.repeat(100)), '\nb\n'])).to.deep.equal([cut, 'b']);
-    expect(await lines(['x'.repeat(100), '\n', 'y'.repeat(100)])).to.deep.equal(['x'.repeat(100), 'y'.repeat(100)]);
+  it('yields every line before an overlong one, and ends with an error that names that line', async () => {
+    const before = Array.from({ length: 40 }, (_, i) => `line ${i}`);
+    const all = await lines([before.join('\n'), '\n', ...Array(10).fill('x'.repeat(60)), '\nb\n']);
+    expect(all.slice(0, -1)).to.deep.equal(before);
+    expect(String(all.at(-1))).to.contain('line 41, column 1: the line is too long (maximum: 100 bytes)');
+    expect(await lines(['x'.repeat(100), '\r', '\n', 'y'.repeat(100), '\r'])).to.deep.equal([
+      'x'.repeat(100),
+      'y'.repeat(100),
+    ]);
   });
 
-  it('decodes UTF-8, or UTF-16 with a byte order mark, and reports the position of invalid bytes', async () => {
-    expect(await lines([Buffer.from('\uFEFFenqueue é\r\nsize\r\n', 'utf16le')])).to.deep.equal(['enqueue é', 'size']);
+  it('drops a byte order mark, and rejects each line that is not UTF-8 with its position', async () => {
+    expect(await lines(['\uFEFFenqueue é\r\nsize\r\n'])).to.deep.equal(['enqueue é', 'size']);
+    for (const line of await lines([Buffer.from('\uFEFFenqueue é\r\nsize\r\n', 'utf16le')]))
+      expect(line).to.be.instanceOf(TextDecodingError);
     const [before, invalid, after] = await lines(['a\nb', Buffer.from([0xe9]), '\nc']);
     expect([before, after]).to.deep.equal(['a', 'c']);
     expect(invalid).to.be.instanceOf(TextDecodingError).and.to.include({ line: 2, column: 2 });

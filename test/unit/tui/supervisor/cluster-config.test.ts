@@ -161,8 +161,8 @@ describe('local cluster configuration', () => {
     ],
     ['a version in quotes', VALID_CONFIG.replace('1', '"1"'), /^line 1, column 1: version: "1" .*without quotes/],
     ['a no-break space', VALID_CONFIG.replace(': 1', ':\u00A01'), /^line 1, column 9: found a no-break space/],
-    ['invalid YAML', 'version: 1\ncluster: [a\n', /^line 3, column 1: /],
-    ['tab indentation', 'version: 1\nnodes:\n\tn1: x\n', /^line 3, column 1: /],
+    ['invalid YAML', 'version: 1\ncluster: [a\n', /^line 2, column 10: the closing ] is missing/],
+    ['tab indentation', 'version: 1\nnodes:\n\tn1: x\n', /^line 3, column 2: .*Tabs/],
     [
       'a second document',
       `${VALID_CONFIG}---\nversion: 1\n`,
@@ -197,35 +197,13 @@ describe('the fast lookup of the data directory in a configuration file', () => 
 
   afterEach(() => rmSync(directory, { recursive: true }));
 
-  for (const line of [
-    'data: ../data/test',
-    'data: ../data/test # with a comment',
-    'data:   ./a.b/c-d_e   ',
-    'data: "../data/with space"',
-    "'data': /absolute/path",
-    'data: plain',
-    'data:\n  ../data/next-line',
-    'data: ./~/not-a-home',
-    'data: a/b#c',
-    'data: a/b c',
-    'data : a/b',
-  ]) {
-    it(`returns the same directory as the full parser for ${JSON.stringify(line)}`, async () => {
-      writeFileSync(file, VALID_CONFIG.replace('data: ../data/test', line));
-      expect(await resolveDataDirectory(file, null)).to.equal(readConfig(file).data);
-    });
-  }
-
-  it('ignores errors in the rest of the file', async () => {
-    writeFileSync(file, `${VALID_CONFIG}colour: red\n`);
-    expect(await resolveDataDirectory(file, null)).to.equal(join(directory, '../data/test'));
+  it('resolves the `data` option against the file', async () => {
+    writeFileSync(file, VALID_CONFIG.replace('data/test', 'data/é # a comment'));
+    expect(await resolveDataDirectory(file, null)).to.equal(join(directory, '../data/é'));
   });
 
-  it('accepts UTF-16, while the parser rejects invalid UTF-8', async () => {
-    const text = VALID_CONFIG.replace('data/test', 'data/é');
-    writeFileSync(file, Buffer.from(`\uFEFF${text}`, 'utf16le'));
-    expect(await resolveDataDirectory(file, null)).to.equal(join(directory, '../data/é'));
-    writeFileSync(file, Buffer.from(text, 'latin1'));
+  it('rejects a file that is not UTF-8', () => {
+    writeFileSync(file, Buffer.from(VALID_CONFIG.replace('data/test', 'data/é'), 'latin1'));
     expect(() => readConfig(file)).to.throw(ConcordError, 'line 3, column 15: invalid UTF-8');
   });
 

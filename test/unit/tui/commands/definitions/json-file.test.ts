@@ -17,10 +17,9 @@ describe('a JSON file', () => {
     return readJsonFile(join(directory, 'in.json')).catch((error) => `${error.code} ${error.message}`);
   }
 
-  it('can be UTF-8 or UTF-16, with a byte order mark and any line ending', async () => {
+  it('can have a byte order mark and any line ending', async () => {
     const text = '\ufeff\r\n{\r"name":\r\n"Müller 😀"\n}\r\n';
-    for (const content of [text, Buffer.from(text, 'utf16le'), Buffer.from(text, 'utf16le').swap16()])
-      expect(await read(content)).to.deep.equal({ name: 'Müller 😀' });
+    expect(await read(text)).to.deep.equal({ name: 'Müller 😀' });
   });
 
   for (const [what, content, message] of [

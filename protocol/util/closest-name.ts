@@ -1,5 +1,5 @@
 /** Finds the name that is closest to a mistyped one, for "did you mean" suggestions. */
-import { editDistance } from '../../protocol/util/edit-distance.js';
+import { editDistance } from './edit-distance.js';
 
 const TYPO_LENGTH_MAX = 32;
 
@@ -16,4 +16,10 @@ export function findClosestName(typed: string, names: readonly string[]): string
     }
   }
   return best;
+}
+
+/** The suffix of an error message that suggests the nearest of `names`, or '' if none is near. */
+export function didYouMean(typed: string, names: readonly string[], format = (name: string) => name): string {
+  const suggestion = findClosestName(typed, names);
+  return suggestion === undefined ? '' : `; did you mean ${format(suggestion)}?`;
 }
