@@ -1,10 +1,9 @@
-/** Locates a local cluster's configuration and data, usually without the startup cost of a YAML parser. */
-import { existsSync, readFileSync, renameSync } from 'node:fs';
+/** Locates a local cluster's configuration and data. */
+import { existsSync, renameSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { ConcordError } from '../../protocol/errors.js';
 import { createDirectory, syncDirectory } from '../../protocol/platform/durable-directory.js';
-import { tryOr } from '../platform/control-flow.js';
 import { homeDirectory } from '../platform/home-directory.js';
 import { CLUSTER_FILE } from './node-registry.js';
 import { findLiveLockHolder } from './supervisor-lock.js';
@@ -33,23 +32,9 @@ export async function resolveDataDirectory(file: string, override: string | null
 
 /** @throws ConcordError BAD_CONFIG */
 export async function readConfiguredDirectory(file: string): Promise<string> {
-  const plain = scanDataDirectory(file);
-  if (plain !== null) return plain;
-  // yaml and zod take 60 ms to load, so import them only if the fast path fails.
+  // yaml and zod take 60 ms to load, which a command for a remote or temporary cluster must not pay.
   const { readConfig } = await import('./config.js');
   return readConfig(file).data;
-}
-
-/**
- * Reads the data directory without a YAML parser, if exactly one line starts with `data:` and holds only a plain path
- * and an optional comment. The path must contain a slash, which rules out other YAML types. In a valid configuration
- * that line is the option, because nothing else in a YAML mapping can start in the first column.
- */
-function scanDataDirectory(file: string): string | null {
-  const text = tryOr(() => readFileSync(file, 'utf8'), '');
-  const lines = text.match(/^["']?data["']?\s*:.*$/gm) ?? [];
-  const path = /^data: +([A-Za-z0-9_.-]*\/[A-Za-z0-9_./-]*)\s*(?: #.*)?$/.exec(lines[0] ?? '')?.[1];
-  return lines.length === 1 && path !== undefined ? resolve(dirname(file), path) : null;
 }
 
 /** Moves a cluster out of the npm package, because a reinstall would delete it. @throws ConcordError START_FAILED */
