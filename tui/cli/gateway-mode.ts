@@ -84,7 +84,7 @@ async function waitForCluster(target: ConnectOptions & { readonly nodes: readonl
   for (;;)
     try {
       const hasUsers = await detectUsers(target);
-      await checkNodeVersions(target.nodes);
+      if (hasUsers) await checkNodeVersions(target.nodes);
       return hasUsers;
     } catch (error) {
       if (!isUnavailable(error)) throw error;

@@ -12,7 +12,7 @@ import { problemOf } from '../../protocol/client/session/calls/call-errors.js';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
 import { generateSecret } from '../../protocol/secrets/secret.js';
 import { parseSecrets } from '../../protocol/secrets/secret-text.js';
-import { joinNames } from '../../protocol/tls/authorities.js';
+import { findUsersWithoutSecret, joinNames } from '../../protocol/tls/authorities.js';
 import { keyIdOf, type PemFiles } from '../../protocol/tls/credentials.js';
 import {
   applyRenewalStep,
@@ -23,7 +23,7 @@ import {
 } from '../../protocol/tls/renewal.js';
 import { createSelfSigned } from '../../protocol/tls/self-signed.js';
 import type { GlobalOptions } from '../config/global-options.js';
-import { fetchTrustRoots, usersNeedingSecret } from '../health/certificate-authorities.js';
+import { fetchTrustRoots } from '../health/certificate-authorities.js';
 import { createClusterHandle } from '../line-mode/line-mode.js';
 import { standardOutput } from '../line-mode/standard-streams.js';
 import { AdviceError, advice, joinText, suggestInShell, type Text } from '../syntax/advice.js';
@@ -115,7 +115,10 @@ export async function renewCertificate(
 }
 
 async function requireNewUserSecrets(cluster: Cluster, { cert }: CertificateWithKey): Promise<void> {
-  const users = usersNeedingSecret(keyIdOf(new X509Certificate(cert)).toString('hex'), await listSecrets(cluster));
+  const users = findUsersWithoutSecret(
+    keyIdOf(new X509Certificate(cert)).toString('hex'),
+    (await listSecrets(cluster)).users,
+  );
   if (users.length === 0) return;
   throw new AdviceError(
     'INVALID',

@@ -12,15 +12,12 @@ const QUERY_TIMEOUT_MS = 1000;
 const KEYS_PER_QUERY = LOAD_SERVICE.limits.inspected_keys_max.value;
 
 export interface KeyFacts {
-  /** Null if it is unknown: a node has not responded, or runs 0.8.0. */
+  /** Null if it is unknown, because a node has not responded. */
   readonly evictable: boolean | null;
   readonly load: LoadField | null;
-  /** Set if the leader of the key's shard runs a release that cannot report these facts. */
-  readonly isUnsupported?: true;
 }
 
 export const UNKNOWN_KEY_FACTS: KeyFacts = { evictable: null, load: null };
-const UNSUPPORTED_KEY_FACTS: KeyFacts = { ...UNKNOWN_KEY_FACTS, isUnsupported: true };
 
 /** Changes no cache. Omits the keys whose shard has not responded. */
 export async function inspectKeys(
@@ -35,10 +32,7 @@ export async function inspectKeys(
   const inspectShard = async ([group, names]: [string, string[]]) => {
     for (let start = 0; start < names.length; start += KEYS_PER_QUERY) {
       const page = names.slice(start, start + KEYS_PER_QUERY);
-      const query = cluster.read('line.inspect', [page], { ...options, group });
-      const receipt = await tryQuery(query, ({ code }) => {
-        if (code === 'UNKNOWN_COMMAND') for (const key of names) facts.set(key, UNSUPPORTED_KEY_FACTS);
-      });
+      const receipt = await tryQuery(cluster.read('line.inspect', [page], { ...options, group }));
       if (receipt === undefined) return;
       for (const [i, row] of (receipt.value as ResultOf<'line.inspect'>).entries()) {
         const { evictable, loader: session, since_ms, waiting } = KEY_INSPECTION.toFields(row);
@@ -59,9 +53,7 @@ export async function inspectKey(cluster: Cluster, key: string, options: CallOpt
 
 /** The shard does not know the mark of an unflushed write. */
 async function askOwners(cluster: Cluster, facts: Map<string, KeyFacts>, options: CallOptions): Promise<void> {
-  const owned = [...facts].flatMap(([key, { evictable, isUnsupported }]) =>
-    evictable === null && !isUnsupported ? key : [],
-  );
+  const owned = [...facts].flatMap(([key, { evictable }]) => (evictable === null ? key : []));
   const askNode = async (node: string) => {
     for (let start = 0; start < owned.length; start += KEYS_PER_QUERY) {
       const keys = owned.slice(start, start + KEYS_PER_QUERY);
@@ -90,12 +82,11 @@ export async function fetchClientName(
   return (value as { id: number; client: string }[]).find(({ id }) => id === session)?.client;
 }
 
-export async function tryQuery<T>(query: Promise<T>, onError?: (error: ConcordError) => void): Promise<T | undefined> {
+export async function tryQuery<T>(query: Promise<T>): Promise<T | undefined> {
   try {
     return await query;
   } catch (error) {
     if (!(error instanceof ConcordError)) throw error;
-    onError?.(error);
     return undefined;
   }
 }

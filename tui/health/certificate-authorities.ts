@@ -5,13 +5,10 @@ import type { CallOptions, Cluster } from '../../protocol/client/index.js';
 import { ConcordError } from '../../protocol/errors.js';
 import {
   type AuthorityInfo,
-  describeAuthorities,
   findNextAuthority,
-  findUsersWithoutSecret,
   joinNames,
   type NodeAuthorities,
 } from '../../protocol/tls/authorities.js';
-import { type PemFiles, parseCredentials } from '../../protocol/tls/credentials.js';
 import { compareNames } from '../syntax/names.js';
 
 const NODE_TIMEOUT_MS = 2000;
@@ -65,22 +62,8 @@ export async function fetchAuthorityStatus(cluster: Cluster, options?: CallOptio
 }
 
 async function fetchNodeCertificate(cluster: Cluster, options?: CallOptions): Promise<NodeCertificateStatus> {
-  try {
-    const { value, node } = await cluster.admin('certificate', { status: true }, options);
-    return { ...(value as Omit<NodeCertificateStatus, 'id'>), id: node };
-  } catch (error) {
-    // Release 0.2.0 rejects the argument, and can only return its files.
-    if (!(error instanceof ConcordError) || error.code !== 'INVALID') throw error;
-    const { value, node } = await cluster.admin('certificate', {}, options);
-    return { ...describeAuthorities(parseCredentials(value as PemFiles), Date.now()), id: node, refusal: null };
-  }
-}
-
-/** Lists users who lack a secret for the CA. If the cluster records no CAs, lists users with only one secret. */
-export function usersNeedingSecret(authority: string, { users, hasCaIds }: SecretListing): string[] {
-  return hasCaIds
-    ? findUsersWithoutSecret(authority, users)
-    : users.filter(([, ids]) => ids.length === 1).map(([user]) => user);
+  const { value, node } = await cluster.admin('certificate', { status: true }, options);
+  return { ...(value as Omit<NodeCertificateStatus, 'id'>), id: node };
 }
 
 export function trustedAuthorities({ nodes }: AuthorityStatus): AuthorityInfo[] {

@@ -614,6 +614,6 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
 }
 
 /** Returns the newest log entry version that a node supports, or 0 if its welcome states none. */
-export function entryVersionOf({ features }: MessageOf<'welcome'>): number {
+export function entryVersionOf({ features }: Pick<MessageOf<'welcome'>, 'features'>): number {
   return Number(features.find((feature) => feature.startsWith('entries:'))?.slice('entries:'.length) ?? 0);
 }

@@ -711,7 +711,7 @@ export function isBootstrapped(cluster: string): boolean {
   return cluster.includes('#');
 }
 
-function checkRelease(welcome: MessageOf<'welcome'>): ConcordError | undefined {
+export function checkRelease(welcome: Pick<MessageOf<'welcome'>, 'id' | 'features'>): ConcordError | undefined {
   if (entryVersionOf(welcome) >= OLDEST_PEER_ENTRY_VERSION) return undefined;
   const problem = `node ${welcome.id} runs a release before ${OLDEST_PEER_RELEASE}, which this client does not support`;
   return new ConcordError(

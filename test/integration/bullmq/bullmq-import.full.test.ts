@@ -7,7 +7,6 @@ import { expect } from 'chai';
 import type { Redis } from 'ioredis';
 import { createBullMQBackend } from '../../../protocol/client/adapters/bullmq.js';
 import type { Cluster } from '../../../protocol/client/types.js';
-import { ConcordError } from '../../../protocol/errors.js';
 import { startTestCluster, type TestCluster } from '../../../tui/testing.js';
 import { formatReport } from '../../../tui/tools/import/format-report.js';
 import { importQueues } from '../../../tui/tools/import/import-queues.js';
@@ -239,27 +238,6 @@ describe('concord import bullmq', function () {
     await cluster.cache().set(`{${prefix}}a:meta:import`, { wasPaused: false, isCopying: true });
     expect((await run({ ...ONE_JOB, 'a:id': '1' })).problems).to.deep.equal([]);
     expect([await open().count(), await open().isPaused()]).to.deep.equal([1, false]);
-  });
-
-  it('changes the ids and leaves completed jobs behind if the nodes cannot reserve ids', async () => {
-    const read = (name: string, ...args: unknown[]) =>
-      name === 'bullmq.inventory'
-        ? Promise.reject(new ConcordError('UNKNOWN_COMMAND'))
-        : Reflect.apply(cluster.read, cluster, [name, ...args]);
-    const old = new Proxy(cluster, {
-      get: (_, key) => (key === 'read' ? read : Reflect.get(cluster, key)?.bind(cluster)),
-    });
-    const redis = new RedisKeys(prefix, { ...ONE_JOB, 'a:completed': ['2', 1], 'a:2': jobHash() });
-    const text = formatReport(
-      'import',
-      await importQueues(
-        redis,
-        () => Promise.resolve(old),
-        { prefix },
-        () => {},
-      ),
-    );
-    expect(text).to.contain('redis-<id>: 1\n').and.contain('a:2: nodes before 0.6.0').and.contain('agree');
   });
 
   it('neither pauses a queue nor reserves an id if --prepare is a dry run', async () => {

@@ -41,12 +41,6 @@ describe('leases of the HTTP gateway', function () {
     expect((await inspect('report')).delay_ms).to.be.above(0);
   });
 
-  it('names the release that a minimum hold needs if the cluster rejects the request as invalid', async () => {
-    const send = (body: object) => http.json('POST /locks/hint/acquire', body, { 'idempotency-key': 'same' });
-    await send({ mode: 'shared' });
-    expect((await send({ min_hold_ms: 1 })).hint).to.contain('0.8.0');
-  });
-
   it('keeps a shared lock until its last lease is released, even if another lease is released twice', async () => {
     const [first, second] = [await acquire('read', { mode: 'shared' }), await acquire('read', { mode: 'shared' })];
     await http.json('POST /locks/read/release', { lease: first.lease });

@@ -128,6 +128,6 @@ describe('monitoring of the HTTP gateway', function () {
     const gateway = new GatewayProcess([...certified.cluster.addresses, address]);
     expect(await gateway.ended).to.equal(1);
     oldNode.close();
-    expect(gateway.stderr).to.contain(`runs on the node at ${address}: upgrade the nodes first`);
+    expect(gateway.stderr).to.contain(`node ${address} runs a release before`);
   });
 });

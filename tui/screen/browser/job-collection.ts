@@ -6,7 +6,6 @@ import { isBullMQQueue, unlessCode } from '../../../protocol/client/admin/bullmq
 import { RemoteQueueAdmin } from '../../../protocol/client/queues/queue-admin.js';
 import type { JobPart } from '../../../protocol/client/queues/queue-inspector.js';
 import type { JobInfo } from '../../../protocol/client/types.js';
-import { isUnknownCommand } from '../../../protocol/errors.js';
 import { CHILD_ROW } from '../../../protocol/schema/services/queues/flows.js';
 import { escapeHidden } from '../../../protocol/util/printable.js';
 import { readThrottling } from '../../commands/definitions/queues/throttles.js';
@@ -61,8 +60,7 @@ export function createJobCollection(queue: string, state: JobFilter): Collection
     async countTabs({ cluster, options }) {
       const counts = await cluster.queue(queue).counts(options);
       const all = counts.ready + counts.delayed + counts.blocked + counts.taken + counts.dead;
-      // Releases before 0.4.0 report 0 completed jobs, however many they retain.
-      return JOB_FILTERS.map((tab) => (tab === 'completed' ? counts.completed || null : { ...counts, all }[tab]));
+      return JOB_FILTERS.map((tab) => ({ ...counts, all })[tab]);
     },
     summarize: (request) => summarizeQueue(request, queue, state),
     async describe(request, id) {
@@ -72,22 +70,14 @@ export function createJobCollection(queue: string, state: JobFilter): Collection
       const [children, log, diagnosis] = await Promise.all([
         'children' in job.attributes ? readChildren(request, queue, job.id) : [],
         readLog(request, queue, job.id),
-        unlessCode(handle.why(job.id, request.options), 'UNKNOWN_COMMAND'),
+        handle.why(job.id, request.options),
       ]);
       const client = diagnosis?.worker ? await createClientLookup(request)(diagnosis.worker) : '';
       return describeJob(queue, job, Date.now(), { children, log, diagnosis, client });
     },
-    async checkRemoval(request, { cursor, id }) {
-      try {
-        const job = await readJob(request, queue, id);
-        return job === undefined ? null : describeRemoval(job.state, job.attributes);
-      } catch (error) {
-        if (!isUnknownCommand(error)) throw error;
-        // Release 0.2.0 can remove a job, but can read it only as a part of a listing.
-        const after = `${cursor.split(':')[0]}:${Number(id) - 1}`;
-        const [job] = (await jobPages({ ...request, after, pageRows: 1 }, queue, 'all').next()).value ?? [];
-        return job?.id === Number(id) ? describeRemoval(job.state) : null;
-      }
+    async checkRemoval(request, { id }) {
+      const job = await readJob(request, queue, id);
+      return job === undefined ? null : describeRemoval(job.state, job.attributes);
     },
     async perform({ cluster, options }, id, action) {
       const handle = await administerQueue(cluster, queue, options);
@@ -111,9 +101,7 @@ async function summarizeQueue(
   const [settings, { pausedFor }, diagnosis] = await Promise.all([
     handle.settings(undefined, options),
     readThrottling(handle, undefined, options),
-    filter === 'dead' || filter === 'completed'
-      ? undefined
-      : unlessCode(handle.why(undefined, options), 'UNKNOWN_COMMAND'),
+    filter === 'dead' || filter === 'completed' ? undefined : handle.why(undefined, options),
   ]);
   const status = settings.paused ? 'paused' : pausedFor === null ? '' : `paused for ${formatAge(pausedFor)}`;
   const pause = { status, isPaused: status !== '' };
@@ -132,7 +120,7 @@ async function summarizeQueue(
 
 /** If the log is too long for a block, keeps its newest lines. */
 async function readLog({ cluster, options }: ClusterRequest, queue: string, id: number): Promise<TextBlock[]> {
-  const log = await unlessCode(cluster.queue(queue).logs(id, options), 'UNKNOWN_COMMAND', 'NOT_FOUND');
+  const log = await unlessCode(cluster.queue(queue).logs(id, options), 'NOT_FOUND');
   if (!log?.total) return [];
   const { lines, total } = log;
   for (let { length } = lines.join('\n'); length > BLOCK_LENGTH_MAX; ) length -= (lines.shift() ?? '').length + 1;

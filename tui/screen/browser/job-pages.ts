@@ -39,7 +39,7 @@ export async function* jobPages(
     // A queue without retention rejects the listing of its completed jobs.
     if (state === 'completed')
       return await unlessCode(read(position === undefined ? [id] : [id, position, position]), 'INVALID');
-    // Releases before 0.4.0 list dead letters only in delivery order.
+    // On a node of 0.9.0, a shard lists dead letters only in delivery order until its next write.
     const newestFirst = state === 'dead' && (await unlessCode(read([id], { by_finish: true }), 'UNKNOWN_COMMAND'));
     return newestFirst || (await read([priority, id]));
   };

@@ -3,7 +3,6 @@
  * serves the read. The list therefore queries only the shards, and a value is read where that changes no cache.
  */
 
-import { unlessCode } from '../../../protocol/client/admin/bullmq-detection.js';
 import { decodeCacheValue } from '../../../protocol/coherence/wire.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { LINE_OWNERSHIP, LINE_STATUS, type ReportedCacheLine } from '../../../protocol/schema/services/cache.js';
@@ -38,11 +37,7 @@ export const KEY_COLLECTION: Collection = {
   async *list(request) {
     const { cluster, options, pageRows } = request;
     const readPage = async (group: string, after: string) => {
-      const withLoading = cluster.read('line.keys', ['', after, pageRows, true], { ...options, group });
-      // Releases up to 0.8.0 cannot list the keys that are being loaded.
-      const { value } =
-        (await unlessCode(withLoading, 'INVALID', 'UNKNOWN_COMMAND')) ??
-        (await cluster.read('line.keys', ['', after, pageRows], { ...options, group }));
+      const { value } = await cluster.read('line.keys', ['', after, pageRows, true], { ...options, group });
       return value as KeyRow[];
     };
     for await (const rows of matchingShardPages(request, readPage)) {
@@ -112,8 +107,8 @@ async function findKey({ cluster, options }: ClusterRequest, key: string) {
   const { version, ownership, sharers, bytes, ttl_ms } = LINE_STATUS.toFields(
     value as NonNullable<ResultOf<'line.find'>>,
   );
-  const binding = await unlessCode(cluster.read('line.binding', [], { ...options, key }), 'UNKNOWN_COMMAND');
-  const session = binding?.value as ResultOf<'line.binding'> | undefined;
+  const binding = await cluster.read('line.binding', [], { ...options, key });
+  const session = binding.value as ResultOf<'line.binding'>;
   return { key, shard, session, version, ownership, sharers: sharers.length, bytes, ttl_ms };
 }
 

@@ -11,7 +11,7 @@ const NEW_LEADER_REPORT_WAIT_MS = 2000;
 
 export interface LockPartyView {
   readonly label: string;
-  /** Undefined for a node or a recording of release 0.6.0 or earlier. */
+  /** Undefined for a recording of release 0.6.0 or earlier. */
   readonly mode: LockModeWord | undefined;
 }
 

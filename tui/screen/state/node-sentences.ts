@@ -17,7 +17,7 @@ type GroupSentence = Omit<NodeSentence, 'group' | 'rank'> & { readonly rank: num
 
 interface ReplicaReport {
   readonly replica: ReplicaView | undefined;
-  /** Undefined for a node or a recording of release 0.5.0 or earlier. */
+  /** Undefined for a recording of release 0.5.0 or earlier. */
   readonly history: ReplicaHistory | undefined;
 }
 

@@ -147,7 +147,7 @@ function findReplayEnds({ starting }: NodeStateDelta, groups: NodeView['groups']
   return starting ? Object.fromEntries(Object.entries(groups).map(([id, { last }]) => [id, last])) : null;
 }
 
-/** Nodes up to 0.8.0 never withdraw `starting`, so only the applied entries show that their replay has ended. */
+/** In recordings up to 0.8.0, nodes never withdraw `starting`, so only applied entries show the replay's end. */
 function trackReplay(
   ends: NodeView['replayEnds'],
   groups: NodeView['groups'],

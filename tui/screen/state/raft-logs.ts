@@ -6,7 +6,7 @@ import { focusedGroup, isLive, sortedNodes } from './selectors.js';
 export interface NodeLog {
   readonly node: NodeView;
   readonly replica: ReplicaView;
-  /** Undefined for a node or a recording of release 0.5.0 or earlier. */
+  /** Undefined for a recording of release 0.5.0 or earlier. */
   readonly history: ReplicaHistory | undefined;
   /** The first index at which the log conflicts with the newest leader's, or null if it does not. */
   readonly conflict: number | null;

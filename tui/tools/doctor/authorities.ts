@@ -1,11 +1,10 @@
 /** The `doctor` checks for certificate files, CA rotation and users' secrets. Pure. */
-import { findLockedOutUsers, joinNames } from '../../../protocol/tls/authorities.js';
+import { findLockedOutUsers, findUsersWithoutSecret, joinNames } from '../../../protocol/tls/authorities.js';
 import {
   type AuthorityStatus,
   describeAuthority,
   shortCaId,
   trustedAuthorities,
-  usersNeedingSecret,
 } from '../../health/certificate-authorities.js';
 import { advice, type CommandPlace, DEFAULT_PLACE, suggestInShell } from '../../syntax/advice.js';
 import { formatList } from '../../syntax/names.js';
@@ -69,7 +68,7 @@ function checkLockouts({ nodes, users }: AuthorityStatus, place: CommandPlace): 
 function checkRotation(status: AuthorityStatus, next: string, place: CommandPlace): AuthorityReport {
   const name = describeAuthority(status, next);
   const untrusting = status.nodes.filter(({ trusted }) => !trusted.some(({ id }) => id === next)).map(({ id }) => id);
-  const usersWithoutSecret = usersNeedingSecret(next, status);
+  const usersWithoutSecret = findUsersWithoutSecret(next, status.users);
   const isRenewal = status.nodes.some(({ renewal }) => renewal === next);
   const findings: DoctorFinding[] = [];
   if (untrusting.length > 0) {

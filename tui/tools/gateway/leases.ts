@@ -16,8 +16,6 @@ import {
 } from '../../../protocol/schema/services/locks.js';
 import { HttpError } from './problems.js';
 
-const MIN_HOLD_HINT = 'If a node runs release 0.8.0 or earlier, upgrade it first, or omit `min_hold_ms`.';
-
 export interface LeaseRequest {
   readonly name: string;
   readonly mode: number;
@@ -50,7 +48,6 @@ export class Leases {
       this.#client.request('lock.release', argument, {}, ACK_POLICY).catch(() => {});
     };
     const releaseLease = ([number]: ResultOf<'lease.renew'>) => {
-      // Without a minimum hold, the flag stays at its default, which older nodes accept.
       const argument = LEASE_RELEASE_PARAMS.toTuple({ lock, id: hash(secret), number, unused: min_hold_ms > 0 });
       this.#client.request('lease.release', argument, {}, ACK_POLICY).catch(() => {});
     };
@@ -87,9 +84,6 @@ export class Leases {
           // A wait never ends in a lease, but another cancelled command can have left one for the caller's retry.
           if (isRetryable && !isWaiting && error.code === 'CANCELLED' && !error.definite)
             throw new ConcordError('STOPPING', `the gateway stopped while it acquired ${lock}`, { definite: false });
-          // An older node reports the appended parameter only as a malformed argument.
-          if (min_hold_ms > 0 && error.code === 'INVALID')
-            throw new HttpError(400, 'INVALID', error.message, MIN_HOLD_HINT);
           return rethrowLoss(error);
         });
       if (result !== null)

@@ -1,7 +1,6 @@
 /** Converts a job to Concord's format, and finds what exceeds a limit of that format. */
 
 import { DATA_BYTES_MAX } from '../../../protocol/client/adapters/bullmq/job-format.js';
-import { INLINE_JSON_BYTES_MAX } from '../../../protocol/client/session/chunked/value-positions.js';
 import { clipText } from '../../../protocol/encoding/fields.js';
 import { encodeValue } from '../../../protocol/encoding/user-value.js';
 import { LIMITS } from '../../../protocol/limits.js';
@@ -47,7 +46,7 @@ export function policyOf(job: Job | undefined): OpenChildPolicy {
 }
 
 /** @throws if the job is corrupt, or has a value that the cluster would reject */
-export function checkJob(job: Job, prefix: string, storesChunks = true): string | { shortened: string } | undefined {
+export function checkJob(job: Job, prefix: string): string | { shortened: string } | undefined {
   const { id, hash, log, children } = job;
   const { progress = '', failedReason, stacktrace } = hash;
   const [dataBytes, resultBytes] = [bytesOfField(job, 'data'), bytesOfField(job, 'returnvalue')];
@@ -61,12 +60,6 @@ export function checkJob(job: Job, prefix: string, storesChunks = true): string 
   for (const [subject, bytes, bytes_max] of sizes)
     if (bytes > bytes_max)
       return `${subject} has ${bytes} bytes (maximum: ${bytes_max}): shrink or remove the job on Redis`;
-  // Without chunks, one command must carry both the data and the return value.
-  if (
-    !storesChunks &&
-    [dataBytes + resultBytes, ...children.map(bytesOfResult)].some((bytes) => bytes > INLINE_JSON_BYTES_MAX)
-  )
-    return `its data and results exceed ${INLINE_JSON_BYTES_MAX} bytes, which needs nodes of 0.8.0 or later: upgrade all nodes first`;
   const foreign = children.find(({ key }) => !key.startsWith(`${prefix}:`));
   if (foreign !== undefined) return `its child ${foreign.key} has another prefix`;
   if (Number(hash['priority']) > BULLMQ_PRIORITY_MAX)

@@ -1,7 +1,6 @@
 /** What both directions of a copy read from a BullMQ queue on Concord. Its record and ledger are cache keys. */
 import type { Cache, Cluster, Queue } from '../../../protocol/client/types.js';
 import { decodeBody } from '../../../protocol/encoding/body-value.js';
-import { isUnknownCommand } from '../../../protocol/errors.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../../protocol/schema/operations.js';
 import { fromPairs } from '../../../protocol/schema/primitives/named-values.js';
 import {
@@ -13,7 +12,6 @@ import {
 import type { StoredScheduler } from '../../../protocol/schema/services/queues/bullmq-format.js';
 import { bullMQKeyOf } from '../../../protocol/schema/services/queues/bullmq-format.js';
 import { CHILD_STANDINGS } from '../../../protocol/schema/services/queues/flows.js';
-import { VALUE_ID_LENGTH } from '../../../protocol/schema/services/queues/job-chunks.js';
 import type { CopiedState, CopyRecord, Hash, ListedJob, QueueEnd, QueueStatus, SourceMarker } from './queue-ends.js';
 import { mapInBatches } from './queue-ends.js';
 
@@ -21,26 +19,10 @@ export interface ConcordServer {
   readonly cluster: Cluster;
   /** The start of the native names of the prefix's queues. */
   readonly tag: string;
-  /** False if the nodes run a release before 0.6.0. */
-  readonly isCurrent: boolean;
-  /** False if the nodes run a release before 0.8.0. */
-  readonly storesChunks: boolean;
 }
 
 export const CALL_OPTIONS = { timeout_ms: 30_000 };
 const PAGE_MAX = 1000;
-
-/** `name` is any queue that the user can read. */
-export async function describeServer(cluster: Cluster, tag: string, name: string): Promise<ConcordServer> {
-  const supports = <N extends OperationName>(operation: N, argument: ArgumentOf<N>) =>
-    cluster.read(operation, argument, { ...CALL_OPTIONS, queue: tag + name }).then(
-      () => true,
-      (error: unknown) => (isUnknownCommand(error) ? false : Promise.reject(error)),
-    );
-  const isCurrent = await supports('bullmq.inventory', []);
-  const storesChunks = isCurrent && (await supports('queue.download', ['0'.repeat(VALUE_ID_LENGTH), 0]));
-  return { cluster, tag, isCurrent, storesChunks };
-}
 
 export class ConcordQueue implements QueueEnd {
   readonly system = 'Concord';
@@ -81,7 +63,7 @@ export class ConcordQueue implements QueueEnd {
   }
 
   async readLastId(): Promise<number> {
-    return this.server.isCurrent ? ((await this.readInventory()).last_id ?? 0) : 0;
+    return (await this.readInventory()).last_id ?? 0;
   }
 
   async listIds(state: CopiedState): Promise<ListedJob[]> {

@@ -92,8 +92,6 @@ export class ConcordSource extends ConcordQueue implements Source {
   }
 
   async #readDetails(jobs: readonly ListedJob[]): Promise<readonly Details[]> {
-    // Nodes of 0.5.0 are only a target, whose due times are not needed. Any of their jobs can have children.
-    if (!this.server.isCurrent) return jobs.map(() => [0, 1, false]);
     return INVENTORY_RESULT.toFields(
       await this.read(
         'bullmq.inventory',

@@ -36,22 +36,20 @@ function sizeOf([body, name, id, pairs]: BullMQJob): number {
 }
 
 export class ConcordTarget extends ConcordSource implements Target {
-  /** Nodes of 0.5.0 can neither reserve ids nor import completed jobs. */
   async readIssuedId(): Promise<number> {
-    return this.server.isCurrent ? ((await this.readInventory()).issued_id ?? 0) : Number.MAX_SAFE_INTEGER;
+    return (await this.readInventory()).issued_id ?? 0;
   }
 
   checkJob(job: Job) {
-    if (job.state === 'completed' && !this.server.isCurrent) return 'nodes before 0.6.0 cannot import a completed job';
-    return checkJob(job, this.prefix, this.server.storesChunks);
+    return checkJob(job, this.prefix);
   }
 
   async checkCapacity(jobs: readonly Job[], earlier: readonly Job[], isRepeat: boolean) {
-    return checkCapacity(this.label, this.server.isCurrent ? await this.readInventory() : {}, jobs, earlier, isRepeat);
+    return checkCapacity(this.label, await this.readInventory(), jobs, earlier, isRepeat);
   }
 
   async reserveIds(lastId: number): Promise<void> {
-    if (this.server.isCurrent) await this.command('bullmq.reserve', [['last_id', lastId]]);
+    await this.command('bullmq.reserve', [['last_id', lastId]]);
   }
 
   async addJobs(jobs: readonly Job[], problems: Problems, onProgress: OnProgress): Promise<void> {
@@ -114,7 +112,7 @@ export class ConcordTarget extends ConcordSource implements Target {
   }
 
   async addWindow(count: number, left_ms: number): Promise<void> {
-    if (this.server.isCurrent) await this.command('bullmq.reserve', [['window', [count, left_ms]]]);
+    await this.command('bullmq.reserve', [['window', [count, left_ms]]]);
   }
 
   async removeJobs(ids: readonly string[], onProgress: OnProgress): Promise<void> {

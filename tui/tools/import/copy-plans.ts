@@ -116,9 +116,9 @@ export function describePlan(copy: Copy, isDone: boolean): string[] {
     issuedId > 0 ||
     jobs.some((pair) => pair.winner === 'source' && pair.source && pair.source.id !== pair.targetId)
   ) {
-    const cause =
-      issuedId === Number.MAX_SAFE_INTEGER ? 'is on nodes before 0.6.0' : 'was in use before its ids were reserved';
-    notes.push(`${target.label} ${cause}, so an id that your application has stored can name another job`);
+    notes.push(
+      `${target.label} was in use before its ids were reserved, so an id that your application has stored can name another job`,
+    );
   }
   return notes;
 }

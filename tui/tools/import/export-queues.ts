@@ -1,7 +1,6 @@
 /** Finds the two ends of an export. */
 import type { Cluster } from '../../../protocol/client/types.js';
 import { bullMQTagOf } from '../../../protocol/schema/services/queues/bullmq-format.js';
-import { describeServer } from './concord-queue.js';
 import { findConcordQueues } from './concord-source.js';
 import { ConcordTarget } from './concord-target.js';
 import { copyQueues } from './copy-queues.js';
@@ -31,9 +30,7 @@ export async function exportQueues(
       'Check the database number in the URL, --prefix and --queue.',
     );
   const names = found.filter((name) => selected?.includes(name) ?? true);
-  const server = await describeServer(cluster, tag, names[0] ?? '');
-  if (!server.isCurrent)
-    throw new ImportError('UNKNOWN_COMMAND', 'the export needs nodes of 0.6.0 or later', 'Upgrade all nodes first.');
+  const server = { cluster, tag };
   const keys = new RedisKeyIndex(redis, prefix);
   await keys.scan();
   const notes: string[] = [];

@@ -4,7 +4,6 @@ import { ConcordError } from '../../../protocol/errors.js';
 import { bullMQTagOf } from '../../../protocol/schema/services/queues/bullmq-format.js';
 import { checkCapacity } from './concord-capacity.js';
 import { checkJob } from './concord-jobs.js';
-import { describeServer } from './concord-queue.js';
 import { findConcordQueues } from './concord-source.js';
 import { ConcordTarget } from './concord-target.js';
 import type { Contents } from './contents.js';
@@ -50,7 +49,7 @@ export async function importQueues(
     return undefined;
   });
   if (cluster === undefined) return await checkWithoutCluster(sources, tag, options, createFindings(notes), onProgress);
-  const server = await describeServer(cluster, tag, names[0] ?? '');
+  const server = { cluster, tag };
   const others = options.queue
     ? []
     : (await findConcordQueues(cluster, tag)).found.filter((name) => !names.includes(name));

@@ -93,7 +93,6 @@ class QueueWriter {
   async add(renameKey: (key: string) => string): Promise<void> {
     const { queue, pairs, source, ran } = this.#copy;
     const { target } = queue;
-    // Nodes of 0.5.0 report no last id.
     const lastId = this.#jobs.size > 0 ? await target.readLastId() : 0;
     if (lastId > 0) await queue.mark({ idGap: lastId - (await listJobs(target)).length });
     await queue.append(

@@ -4,7 +4,6 @@ import { DEFAULT_CACHE_SETTINGS } from '../../../../node/cache/node-cache.js';
 import { RULES_V8 } from '../../../../node/engine/rules.js';
 import { NEWEST_ENTRY_VERSION } from '../../../../node/raft/entry-batch.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
-import { ConcordError } from '../../../../protocol/errors.js';
 import { hashSecret } from '../../../../protocol/secrets/secret.js';
 import { renderText } from '../../../../tui/commands/runtime/render.js';
 import { summarizeReply } from '../../../../tui/commands/runtime/reply-presentation.js';
@@ -64,19 +63,6 @@ describe('the reports about the cache', () => {
     await start({}, RULES_V8);
     await startLoads('report', 'web-1');
     expect(await resultOf('line report')).to.nested.include({ 'load.client': 'web-1', 'load.age_ms': null });
-  });
-
-  it('note that a missing key may be loading if its shard cannot report loads', async () => {
-    await start();
-    await run('write city Oslo --durability quorum');
-    const notesOf = async (line: string) => (await run(line)).notes ?? [];
-    expect(await notesOf('line report')).to.eql([]);
-    const read = client.read.bind(client);
-    client.read = (name, ...rest) =>
-      name === 'line.inspect' ? Promise.reject(new ConcordError('UNKNOWN_COMMAND')) : read(name, ...rest);
-    for (const line of ['line report', 'read report --full', 'line report'])
-      expect((await notesOf(line))[0], line).to.match(/0\.8\.0 .* cannot report/);
-    expect(await notesOf('line city')).to.eql([]);
   });
 
   it('bound the listed loads, and count all of them', async () => {

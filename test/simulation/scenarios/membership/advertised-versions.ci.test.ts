@@ -4,7 +4,8 @@ import { MemberFeatures } from '../../../../node/network/features.js';
 import { NEWEST_ENTRY_VERSION } from '../../../../node/raft/entry-batch.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import { dial } from '../../../../protocol/wire/connection.js';
-import { VERSIONS_HELLO } from '../../../../tui/tools/gateway/node-versions.js';
+import { FEATURE_VERSIONS } from '../../../../protocol/wire/messages.js';
+import { ANONYMOUS_HELLO } from '../../../../tui/supervisor/port-owner.js';
 import { SimulatedCluster } from '../../cluster/cluster.js';
 import { makeLeader, startCluster } from '../scenario-helpers.js';
 
@@ -18,7 +19,7 @@ describe('the entry versions in the welcome of a node', () => {
     const env = { scheduler, random: cluster.random, network: cluster.network.forProcess(scheduler) };
     async function askN1(): Promise<string[]> {
       let versions: string[] = [];
-      dial(env, cluster.address('n1'), VERSIONS_HELLO, {
+      dial(env, cluster.address('n1'), { ...ANONYMOUS_HELLO, features: [FEATURE_VERSIONS] }, {
         onReady(_, { features }) {
           versions = features.filter((feature) => feature.startsWith('entries'));
         },

@@ -3,7 +3,6 @@ import { expect } from 'chai';
 import { BackupReplication } from '../../../../node/cache/backup-replication.js';
 import { readConfig } from '../../../../node/config/config.js';
 import { ZoneReporter } from '../../../../node/placement/zone-reporter.js';
-import { ConcordError } from '../../../../protocol/errors.js';
 import { TimerHeap } from '../../../../protocol/platform/timer-heap.js';
 import { computeTolerance } from '../../../../protocol/schema/failure-tolerance.js';
 import { formatToleranceLines } from '../../../../tui/commands/definitions/cluster/tolerance-text.js';
@@ -251,10 +250,5 @@ describe('the command `replicas`', () => {
   it('rejects a replication factor outside 1 to 9', async () => {
     expect(await runForErrorCode(context(3), 'replicas 10')).to.equal('USAGE');
     expect(() => parseCommand('replicas 0')).to.throw('1 to 9,');
-  });
-
-  it('names the required release if the nodes are too old', async () => {
-    for (const line of ['replicas', 'replicas 5'])
-      expect(JSON.stringify(await runLine(context(new ConcordError('UNKNOWN_COMMAND')), line))).to.contain('0.3.0');
   });
 });

@@ -198,8 +198,6 @@ export class BackupRequester {
         return { node: receipt.node, lacksSpace: (receipt.value as ProbeResponse | null)?.lacks_space === true };
       } catch (error) {
         if (isUnavailable(error)) return error;
-        // Release 0.2.0 has no probes, so an unavailable Raft group is only detected when it is read.
-        if (error instanceof ConcordError && error.code === 'INVALID') return { node, lacksSpace: false };
         throw error;
       }
     };

@@ -6,7 +6,7 @@ import { isatty } from 'node:tty';
 import { describeMissingFiles } from '../../../../protocol/backup/backup-chunks.js';
 import { ArchiveError, type BackupContents, INCOMPLETE_SUFFIX } from '../../../../protocol/backup/backup-format.js';
 import type { Cluster } from '../../../../protocol/client/index.js';
-import { ConcordError, isUnknownCommand } from '../../../../protocol/errors.js';
+import { ConcordError } from '../../../../protocol/errors.js';
 import { isStandardInput, isStandardOutput } from '../../../../protocol/platform/standard-paths.js';
 import type { CommandCall, CommandOutcome } from '../../../connection/command-call.js';
 import { formatSize } from '../../../format/format.js';
@@ -164,8 +164,6 @@ async function recordBackupTime(cluster: Cluster, call: CommandCall): Promise<st
     await cluster.command('backup.done', [Date.now()], call.callOptions(undefined));
     return [];
   } catch (error) {
-    // A cluster with 0.2.0 nodes has no last-backup metric.
-    if (isUnknownCommand(error)) return [];
     return [
       `the backup is complete, but the metric for the time of the last backup could not be updated: ${(error as Error).message}`,
     ];

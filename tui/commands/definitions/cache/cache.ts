@@ -11,7 +11,7 @@ import {
   type ReportedCacheLine,
 } from '../../../../protocol/schema/services/cache.js';
 import { type CommandOutcome, outcomeOf, runWithReceipt } from '../../../connection/command-call.js';
-import { inspectKey, type KeyFacts } from '../../../connection/key-inspection.js';
+import { inspectKey } from '../../../connection/key-inspection.js';
 import { describeLoad, describeLoader, type LoadField, toLoadField } from '../../../format/cache-text.js';
 import { describeEvictableUsage } from '../../../format/evictable-usage.js';
 import { pluralize } from '../../../format/format.js';
@@ -78,7 +78,7 @@ export const CACHE_COMMANDS = {
         return {
           ...toOutcome(null),
           found: false,
-          ...(facts?.load ? { notes: [describeLoad(key, facts.load)] } : noteUnknownLoad(facts)),
+          ...(facts?.load && { notes: [describeLoad(key, facts.load)] }),
         };
       const { value, version, state, source } = entry;
       const summary = describeRead(entry, (await call.groups()).groupOf(key));
@@ -221,8 +221,6 @@ export const CACHE_COMMANDS = {
     async run({ arguments: { key } }, call) {
       const cluster = await call.cluster();
       const receipt = await cluster.admin('evict', { key, previous: true }, call.callOptions(call.node));
-      // A node of release 0.6.0 or earlier ignores `previous`, and responds with the new state only.
-      if (typeof receipt.value === 'string') return outcomeOf(receipt, { key, state: receipt.value });
       const { state, previous } = receipt.value as Record<'state' | 'previous', LineState>;
       return { ...outcomeOf(receipt, { key, state }), summary: describeEviction(key, receipt.node, previous) };
     },
@@ -300,7 +298,6 @@ export const CACHE_COMMANDS = {
           {
             ...outcomeOf(receipt, { key, version: 0, states, ...shown }),
             found: false,
-            ...noteUnknownLoad(facts),
           },
           responses,
         );
@@ -310,7 +307,6 @@ export const CACHE_COMMANDS = {
         backup = 0,
         sharers = [],
         waiting = 0,
-        bytes = 0,
       } = line === null ? {} : LINE_STATUS.toFields(line);
       const clients = await fetchClientNames(call);
       const cacheNameOf = (session: number) => {
@@ -328,8 +324,7 @@ export const CACHE_COMMANDS = {
         states,
         ...shown,
       });
-      // Only a key without a value or an owner can have a load.
-      return noteOmittedCopies({ ...outcome, ...(bytes === 0 && owner === 0 && noteUnknownLoad(facts)) }, responses);
+      return noteOmittedCopies(outcome, responses);
     },
     plainResult: withLoadText,
     cacheStatePattern: /(?<=^cache state of .* )([MESI])(?= on [^:]*$)/,
@@ -401,12 +396,6 @@ function withLoadText<R extends { readonly load: LoadField | null }>(row: R) {
   return { ...row, load: row.load && `by ${describeLoader(row.load)} for the load` };
 }
 
-function noteUnknownLoad(facts: KeyFacts | undefined): Pick<CommandOutcome, 'notes'> {
-  const note =
-    'a client may be loading this key in `getOrSet()`: nodes of release 0.8.0 or earlier cannot report loads';
-  return facts?.isUnsupported ? { notes: [note] } : {};
-}
-
 function describeWrite(_: unknown, __: unknown, node: string | null): string {
   return `written on ${node}; ${UNNAMED_COPIES_TEXT}`;
 }
@@ -469,7 +458,7 @@ interface MergedCacheLine {
   load: LoadField | null;
 }
 
-/** Nodes up to 0.8.0 ignore the argument `loads`, and respond with the cache lines alone. */
+/** Without the argument `loads`, a node responds with the cache lines alone. */
 function toLinesReport({ response }: MemberResponse): { lines: readonly ReportedCacheLine[]; loads?: KeyLoadsState } {
   if (response instanceof ConcordError) return { lines: [] };
   return Array.isArray(response) ? { lines: response } : (response as ReturnType<typeof toLinesReport>);

@@ -1,6 +1,5 @@
 /** The CLI command `compact`, which returns the unused disk space of nodes to their file systems. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { ConcordError } from '../../../../protocol/errors.js';
 import type { CompactionState } from '../../../../protocol/schema/compaction.js';
 import { type CommandCall, requireNode } from '../../../connection/command-call.js';
 import { formatSize } from '../../../format/format.js';
@@ -101,8 +100,6 @@ async function compactNode(node: string, purge: boolean, call: CommandCall): Pro
     }
     return state;
   } catch (error) {
-    if (error instanceof ConcordError && error.code === 'UNKNOWN_COMMAND')
-      return 'the node runs a release that cannot compact: upgrade it, then retry';
     if (!isNodeUnreachable(error)) throw error;
     return state === null ? 'the node cannot be reached: retry when it is up' : null;
   }

@@ -1,6 +1,6 @@
 /** The commands `drain` and `undrain`, which keep work off a node and give it back. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { ConcordError, isUnknownCommand } from '../../../../protocol/errors.js';
+import { ConcordError } from '../../../../protocol/errors.js';
 import { type CommandCall, type CommandOutcome, requireNode } from '../../../connection/command-call.js';
 import { pluralize } from '../../../format/format.js';
 import { avoidancesOf, describeAvoidance } from '../../../health/avoided-members.js';
@@ -68,13 +68,7 @@ async function setDrained(node: string, drained: boolean, call: CommandCall): Pr
   const cluster = await call.cluster();
   await call.awaitBootstrap();
   requireNode(node, cluster.members);
-  try {
-    return (await cluster.command('member.drain', [node, drained], call.callOptions(undefined))).value === true;
-  } catch (error) {
-    if (!isUnknownCommand(error)) throw error;
-    const message = `cannot ${drained ? 'drain' : 'undrain'} ${node}: all nodes must be running release 0.9.0 or later`;
-    throw new ConcordError('UNKNOWN_COMMAND', message, { details: { node } });
-  }
+  return (await cluster.command('member.drain', [node, drained], call.callOptions(undefined))).value === true;
 }
 
 async function drainNode(node: string, call: CommandCall): Promise<CommandOutcome<DrainResult>> {

@@ -53,10 +53,8 @@ export async function listSessions(
   let page = receipt.value as RawSessionRow[];
   const rawRows = [...page];
   while (page.length === SESSION_SERVICE.limits.session_rows_max.value) {
-    const lastId = idOf(rawRows.at(-1));
-    receipt = await fetchPage(lastId);
-    // A node of an earlier release ignores `after` and repeats its first page, which is all that it returns.
-    page = (receipt.value as RawSessionRow[]).filter((row) => idOf(row) > lastId);
+    receipt = await fetchPage(idOf(rawRows.at(-1)));
+    page = receipt.value as RawSessionRow[];
     rawRows.push(...page);
   }
   const rows = rawRows.map(

@@ -9,7 +9,7 @@ export const LOG_ROWS_FORMAT = {
   text: (rows: readonly LogRow[]) => formatTableOrNone(rows.map(toDisplayedLogRow)),
 };
 
-/** Replaces `command` by the entry's summary, which nodes and recordings of release 0.6.0 or earlier lack. */
+/** Replaces `command` by the entry's summary, which recordings of release 0.6.0 or earlier lack. */
 export function toDisplayedLogRow({ summary, deduplicated, ...row }: LogRow): LogRow {
   // The mark comes first, where a narrow column does not truncate it.
   return { ...row, command: `${deduplicated ? 'retry, no second effect: ' : ''}${summary ?? row['command']}` };

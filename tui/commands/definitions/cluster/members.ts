@@ -1,7 +1,7 @@
 /** Adds local nodes to the cluster, and removes nodes from it. */
 
 import type { Cluster } from '../../../../protocol/client/types.js';
-import { ConcordError } from '../../../../protocol/errors.js';
+import { ConcordError, isUnknownCommand } from '../../../../protocol/errors.js';
 import { isAddress } from '../../../../protocol/platform/address.js';
 import type { CommandCall } from '../../../connection/command-call.js';
 import { AUTO_SELECTION } from '../../../connection/selection.js';
@@ -62,9 +62,8 @@ async function markAsLeaving(node: string, keepsFiles: boolean, cluster: Cluster
   try {
     await cluster.command('member.leave', keepsFiles ? [node, true] : [node], options);
   } catch (error) {
-    // Releases up to 0.8.0 do not know `keep_files`, and reject the argument as malformed.
-    if (!keepsFiles || !(error instanceof ConcordError) || !['INVALID', 'UNKNOWN_COMMAND'].includes(error.code))
-      throw error;
+    // Nodes of 0.9.0 reject `keep_files` while a member that last ran an older release is down. It must be removable.
+    if (!keepsFiles || !isUnknownCommand(error)) throw error;
     await cluster.command('member.leave', [node], options);
   }
 }

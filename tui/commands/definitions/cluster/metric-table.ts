@@ -108,8 +108,7 @@ async function fetchNodeMetrics(cluster: Cluster, pattern: string, options: Call
   const rows: MetricRow[] = [];
   for (let from = 0; ; ) {
     const receipt = await cluster.admin('metrics', { pattern, from }, options);
-    // A node of an earlier release returns all rows in one unpaged array.
-    const page = Array.isArray(receipt.value) ? { rows: receipt.value, next: null } : (receipt.value as MetricPage);
+    const page = receipt.value as MetricPage;
     rows.push(...page.rows);
     if (page.next === null) return { receipt, rows };
     from = page.next;

@@ -1,5 +1,5 @@
 /** The `replicas` command, which shows and changes the replication factor. */
-import { ConcordError, isUnknownCommand } from '../../../../protocol/errors.js';
+import { ConcordError } from '../../../../protocol/errors.js';
 import { clusterMapOf, isUp, stayingMembers } from '../../../../protocol/schema/cluster-reports.js';
 import { computeTolerance, type FailureTolerance } from '../../../../protocol/schema/failure-tolerance.js';
 import { REPLICAS_MAX } from '../../../../protocol/schema/primitives/replication.js';
@@ -53,7 +53,7 @@ export const REPLICAS_COMMANDS = {
       const status = await fetchClusterStatus(call);
       const map = clusterMapOf(status);
       const replicas = n ?? map.replicas;
-      if (replicas === null) throw upgradeNeededError('no node reports the replication factor');
+      if (replicas === null) throw new ConcordError('UNREACHABLE', 'no node reports the replication factor');
       const up = status.members.filter(isUp).map(({ id }) => id);
       const nodes = stayingMembers(status).map((id) => ({ id, zone: map.zoneOf(id) || null, up: up.includes(id) }));
       const result: ReplicasResult = {
@@ -73,15 +73,7 @@ export const REPLICAS_COMMANDS = {
 /** Sets the replication factor, and returns the previous one. */
 async function setReplicas(replicas: number, call: CommandCall): Promise<number> {
   const cluster = await call.cluster();
-  try {
-    return Number((await cluster.command('shard.replicas', [replicas], call.callOptions(undefined))).value);
-  } catch (error) {
-    throw isUnknownCommand(error) ? upgradeNeededError('cannot change the replication factor') : error;
-  }
-}
-
-function upgradeNeededError(problem: string): ConcordError {
-  return new ConcordError('UNKNOWN_COMMAND', `${problem}: all nodes must be running release 0.3.0 or later`);
+  return Number((await cluster.command('shard.replicas', [replicas], call.callOptions(undefined))).value);
 }
 
 function getReplicaCountWarnings(replicas: number): Text[] {

@@ -26,7 +26,7 @@ export const TRACE_COMMANDS = {
     returns: '{reply, spans: [{where, what, who, at_us, us, waited}]}',
     help: 'run a command and show a breakdown of its latency',
     details:
-      "Prints a summary and a timeline for each node below the reply. In a timeline, `-` is network time, `#` is disk time, `=` is processing, and `.` is waiting for another client or node. Nodes report only durations, because their clocks differ. A node of an earlier release reports no details, so its whole time appears as a single span. Jaeger and similar tools can open the --otlp file.\n`where`: the node or client at which a span's time was spent.\n`what`: what the time was spent on: way (network), disk, work (processing), line (a wait queue), leader (an election), refused (a rejected attempt) or member (a node that reports no details).\n`who`: the other party of a span, such as the node at the other end of a network link.\n`at_us`, `us`: the start of a span within the trace, and its duration, in microseconds.\n`waited`: true if the span is on the critical path of the command.",
+      "Prints a summary and a timeline for each node below the reply. In a timeline, `-` is network time, `#` is disk time, `=` is processing, and `.` is waiting for another client or node. Nodes report only durations, because their clocks differ. Jaeger and similar tools can open the --otlp file.\n`where`: the node or client at which a span's time was spent.\n`what`: what the time was spent on: way (network), disk, work (processing), line (a wait queue), leader (an election), refused (a rejected attempt) or member (a node that reports no details).\n`who`: the other party of a span, such as the node at the other end of a network link.\n`at_us`, `us`: the start of a span within the trace, and its duration, in microseconds.\n`waited`: true if the span is on the critical path of the command.",
     examples: ['trace enqueue 5', 'trace read city @n2', 'trace acquire deploy --otlp deploy.json'],
     format: { description: "the traced command's output, followed by the trace", text: () => '' },
     async run({ arguments: { command }, flags: { otlp } }, call) {
@@ -76,9 +76,7 @@ export const TRACE_COMMANDS = {
           const { ms, command, client, node, group, index, since_ms: age, summary = command } = slow;
           return { ms, command, client, waits: describeWaits(slow), node, group, index, age, summary };
         }),
-        ...(missingNodes.length === 0
-          ? {}
-          : { notes: [`no data from ${formatList(missingNodes)}: unreachable, or running an earlier release`] }),
+        ...(missingNodes.length === 0 ? {} : { notes: [`no data from ${formatList(missingNodes)}: unreachable`] }),
       };
     },
     screenResult: (rows) => rows.map(toDisplayedLogRow),

@@ -205,20 +205,9 @@ async function changeUser(
   if (typeof permissions === 'string') throw new ConcordError('USAGE', permissions);
   const rights = permissions && packPermissions(permissions);
   const secrets = action === 'forget' ? SECRETS_MAX - 1 : SECRETS_MAX;
-  const receipt = await cluster
-    .command('user.set', SET_USER_PARAMS.toTuple({ name, rights, secrets }), options)
-    .catch((error: unknown) => {
-      throw explainUnknownPermission(error, permissions ?? []);
-    });
+  const receipt = await cluster.command('user.set', SET_USER_PARAMS.toTuple({ name, rights, secrets }), options);
   const row = toUserResult(receipt);
   return row.secrets === 0 && action !== 'forget' ? issueSecret(true) : outcomeOf(receipt, row);
-}
-
-/** Until all nodes run 0.3.0, a cluster rejects the `backup` permission as a malformed argument. */
-function explainUnknownPermission(error: unknown, permissions: readonly Permission[]): unknown {
-  const isMalformed = error instanceof ConcordError && error.details['malformed'] === true;
-  if (!isMalformed || !permissions.some(({ level }) => level === 'backup')) return error;
-  return new ConcordError('UNKNOWN_COMMAND', 'the `backup` permission needs release 0.3.0 on all nodes: upgrade them');
 }
 
 /** @throws ConcordError INVALID if a node accepts only the secret that `forget` would revoke */

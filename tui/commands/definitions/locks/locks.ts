@@ -1,7 +1,5 @@
 /** CLI commands for locks. */
 import { type Cluster, type Lock, type LockMode, WAIT_MS } from '../../../../protocol/client/index.js';
-import { decodeLock } from '../../../../protocol/client/locks/lock-details.js';
-import { problemOf } from '../../../../protocol/client/session/calls/call-errors.js';
 import { ConcordError } from '../../../../protocol/errors.js';
 import type { ResultOf } from '../../../../protocol/schema/operations.js';
 import { COORDINATION_GROUP } from '../../../../protocol/schema/routing.js';
@@ -313,20 +311,6 @@ export const LOCK_COMMANDS = {
       const cluster = await call.cluster();
       const receipt = await cluster.command('lock.revoke', [lock, after], call.callOptions(call.node));
       const [burnt, holders] = receipt.value as ResultOf<'lock.revoke'>;
-      const { fence: _, ...options } = call.callOptions(call.node);
-      const found = await cluster.read('lock.find', [lock], options).catch((error: ConcordError) => {
-        throw new ConcordError(error.code, `revoked ${lock}, but cannot check that it is free: ${problemOf(error)}`, {
-          definite: false,
-        });
-      });
-      const delay_ms = found.value === null ? 0 : decodeLock(found).delay_ms;
-      // The cluster can itself add a delay of 1 ms.
-      if (delay_ms > after + 1)
-        throw new ConcordError(
-          'WOULD_BLOCK',
-          `the holders of ${lock} are revoked, but it stays unavailable for ${formatDuration(delay_ms)}: revoke ends a lock delay only once all nodes run release 0.6.0`,
-          { definite: holders === 0, details: { lock, delay_left_ms: delay_ms } },
-        );
       return outcomeOf(receipt, { lock, burnt: burnt || null, holders });
     },
     successText({ lock, holders }, { flags: { after } }) {

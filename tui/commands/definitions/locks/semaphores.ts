@@ -8,7 +8,7 @@ import { formatRecord, formatTable, type TableRow } from '../../../format/table.
 import { AdviceError, advice, suggest, suggestInShell } from '../../../syntax/advice.js';
 import { formatName } from '../../../syntax/format-value.js';
 import { defineCommand } from '../define-command.js';
-import { checkLimitSupport, findSemaphore, listSemaphores } from './semaphore-pages.js';
+import { findSemaphore, listSemaphores } from './semaphore-pages.js';
 
 export const SEMAPHORE_COMMANDS = {
   sem: defineCommand({
@@ -75,7 +75,6 @@ export const SEMAPHORE_COMMANDS = {
             );
           return toSemaphoreChangeOutcome(await cluster.command('sem.set', [name, n], options), name);
         case 'acquire': {
-          if (flags.limit !== undefined) await checkLimitSupport(cluster, name, call.callOptions(call.node));
           const argument = ACQUIRE_PERMITS_PARAMS.toTuple({ owner, name, permits: n, wait_ms, limit: flags.limit });
           const acquiring = cluster.command('sem.acquire', argument, { ...options, onError: call.onError });
           return toSemaphoreChangeOutcome(

@@ -1,7 +1,7 @@
 /** The commands `throttle` and `queue-partition`, and the rate limits and timed pauses of `queue` and `queues`. */
 import { throttle } from '../../../../protocol/client/queues/workers/settlements.js';
 import type { CallOptions, Queue, QueueSettings } from '../../../../protocol/client/types.js';
-import { ConcordError, isUnknownCommand } from '../../../../protocol/errors.js';
+import { ConcordError } from '../../../../protocol/errors.js';
 import { formatExactMs } from '../../../../protocol/schema/services/command-format.js';
 import { QUEUE_THROTTLE_SERVICE } from '../../../../protocol/schema/services/queues/queue-throttles.js';
 import { runAsOutcome } from '../../../connection/command-call.js';
@@ -105,16 +105,8 @@ export function formatRateLimits({ rate, rate_period_ms, group_rate, group_rate_
   return { rate: format(rate, rate_period_ms), groupRate: format(group_rate, group_rate_period_ms) };
 }
 
-/** Reads for how long a queue or message group is throttled. A cluster of an earlier release has no timed pauses. */
+/** Reads for how long a queue or message group is throttled. */
 export async function readThrottling(queue: Queue, group: string | undefined, options: CallOptions) {
-  try {
-    const { paused_ms, rate_limited_ms } = await queue.throttling({
-      ...options,
-      ...(group !== undefined && { group }),
-    });
-    return { pausedFor: paused_ms || null, limitedFor: rate_limited_ms || null };
-  } catch (error) {
-    if (!isUnknownCommand(error)) throw error;
-    return { pausedFor: null, limitedFor: null };
-  }
+  const { paused_ms, rate_limited_ms } = await queue.throttling({ ...options, ...(group !== undefined && { group }) });
+  return { pausedFor: paused_ms || null, limitedFor: rate_limited_ms || null };
 }

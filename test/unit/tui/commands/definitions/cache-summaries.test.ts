@@ -43,7 +43,6 @@ describe('the summary of `evict`', () => {
     [{ state: 'I', previous: 'M' }, /modified, so it was written back/],
     [{ state: 'I', previous: 'S' }, /clean, so no write-back$/],
     [{ state: 'I', previous: 'I' }, /nothing was dropped$/],
-    ['I', /^dropped the copy of city from the cache of n\d$/],
   ] as const)
     it(`explains the response ${JSON.stringify(response)}, and keeps the released result`, async () => {
       const reply = await runLine(createCommandContext(new FakeCluster({ evict: response })), 'evict city');

@@ -155,12 +155,6 @@ describe('drain command', () => {
     expect(error?.hint).to.include('`help purge`');
     expect(nodes.avoided).to.deep.equal({});
   });
-
-  it('asks for an upgrade if a node runs release 0.8.0', async () => {
-    const cluster = new FakeCluster({ status: nodeState('n1'), 'member.drain': new ConcordError('UNKNOWN_COMMAND') });
-    const { error } = await runLine(createCommandContext(cluster), 'drain n1');
-    expect(error?.message).to.equal('cannot drain n1: all nodes must be running release 0.9.0 or later');
-  });
 });
 
 describe('undrain command', () => {

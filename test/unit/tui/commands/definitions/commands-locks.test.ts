@@ -333,7 +333,7 @@ describe('lock inspection commands', () => {
 
 describe('`revoke` command', () => {
   it('needs --yes, revokes immediately or after a delay, and reports the revoked token', async () => {
-    const cluster = new FakeCluster({ 'lock.revoke': [118, 1], 'lock.find': null });
+    const cluster = new FakeCluster({ 'lock.revoke': [118, 1] });
     const context = createCommandContext(cluster);
     expect(await runForErrorCode(context, 'revoke build')).to.equal('CONFIRM');
     expect(cluster.requests).to.deep.equal([]);
@@ -341,17 +341,10 @@ describe('`revoke` command', () => {
     await runForResult(context, 'revoke build --after 10s --yes');
     expect(cluster.requests.map(({ argument }) => argument)).to.deep.equal([
       ['build', 0],
-      ['build'],
       ['build', 10_000],
-      ['build'],
     ]);
-    const free = createCommandContext(new FakeCluster({ 'lock.revoke': [0, 0], 'lock.find': null }));
+    const free = createCommandContext(new FakeCluster({ 'lock.revoke': [0, 0] }));
     expect(await runForResult(free, 'revoke build --yes')).to.deep.equal({ lock: 'build', burnt: null, holders: 0 });
-  });
-
-  it('fails if nodes of an earlier release leave the lock in its lock delay', async () => {
-    const cluster = new FakeCluster({ 'lock.revoke': [0, 0], 'lock.find': ['build', 118, [], [], 0, 0, 60_000] });
-    expect(await runForErrorCode(createCommandContext(cluster), 'revoke build --yes')).to.equal('WOULD_BLOCK');
   });
 });
 
@@ -361,7 +354,7 @@ describe('`sem` command', () => {
       'sem.set': [3, 3, 0],
       'sem.acquire': [3, 1, 2],
       'sem.release': [3, 2, 1],
-      'sem.find': [3, 2, [[7, 'test', 1, 1]], 0],
+      'sem.describe': [[3, 2, 1, false, 1, 0], [[7, 'test', 1, 1, 0, null]], [], []],
     });
     const context = createCommandContext(cluster);
     expect(await runForResult(context, 'sem pool set 3')).to.deep.equal({ name: 'pool', limit: 3, free: 3, held: 0 });
@@ -375,7 +368,7 @@ describe('`sem` command', () => {
       ['pool', 3],
       [1, 'pool', 2, 1000],
       [1, 'pool', 1],
-      ['pool'],
+      ['pool', 0, 0, 0],
     ]);
     expect(cluster.requests[1]?.options).to.include({ timeout_ms: 3000 });
   });
@@ -401,20 +394,6 @@ describe('`sem` command', () => {
     expect(listed.map(({ name }) => name)).to.deep.equal(['a', 'b']);
   });
 
-  it('rejects --limit if the node runs an earlier release', async () => {
-    const context = createCommandContext(new FakeCluster({ 'sem.acquire': [2, 1, 1] }));
-    expect(await runForErrorCode(context, 'sem pool acquire --limit 2')).to.equal('UNKNOWN_COMMAND');
-  });
-
-  for (const line of ['sems', 'sem pool acquire --limit 2'])
-    it(`asks a restricted user of \`${line}\` for an upgrade if an earlier release demands \`operate\``, async () => {
-      const refuse = () => {
-        throw new ConcordError('FORBIDDEN', 'operation 71: no permission', { details: { needs: 'operate' } });
-      };
-      const cluster = new FakeCluster({ 'sem.list': refuse, 'sem.describe': refuse, 'sem.acquire': [2, 1, 1] });
-      expect(await runForErrorCode(createCommandContext(cluster), line)).to.equal('UNKNOWN_COMMAND');
-    });
-
   it('reports the missing permission of a user who can read no semaphore', async () => {
     const refuse = () => {
       throw new ConcordError('FORBIDDEN', 'sem.list: no permission', { details: { needs: 'read all' } });
@@ -424,7 +403,7 @@ describe('`sem` command', () => {
   });
 
   it('rejects an unknown semaphore and invalid arguments', async () => {
-    const context = createCommandContext(new FakeCluster({ 'sem.find': null }));
+    const context = createCommandContext(new FakeCluster({ 'sem.describe': null }));
     expect(await runForErrorCode(context, 'sem pool')).to.equal('NO_SUCH_SEMAPHORE');
     expect(await runForErrorCode(context, 'sem pool set')).to.equal('USAGE');
     expect(await runForErrorCode(context, 'sem pool release --wait 1s')).to.equal('USAGE');

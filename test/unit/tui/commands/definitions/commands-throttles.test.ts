@@ -1,6 +1,5 @@
 /** Tests the rate limits and timed pauses of the CLI: the requests that it sends and the results that it shows. */
 import { expect } from 'chai';
-import { ConcordError } from '../../../../../protocol/errors.js';
 import { renderText } from '../../../../../tui/commands/runtime/render.js';
 import {
   createCommandContext,
@@ -71,10 +70,5 @@ describe('CLI rate limits and timed pauses', () => {
     const cluster = new FakeCluster({ 'queue.list': [['jobs', ...SUMMARY, 0, [30, 60_000, 5, 1000, 12_000]]] });
     const text = renderText(await runLine(createCommandContext(cluster), 'queues'), 'queues');
     expect(text).to.match(/rate +groupRate +pausedFor\n.* 30\/1m +5\/1s +12s/);
-  });
-
-  it('shows a queue of a cluster whose release has no timed pauses', async () => {
-    const cluster = new FakeCluster({ ...RESPONSES, 'queue.throttling': new ConcordError('UNKNOWN_COMMAND') });
-    expect(await runForResult(createCommandContext(cluster), 'queue jobs')).to.include({ pausedFor: null });
   });
 });

@@ -44,7 +44,7 @@ function clusterWithDownNodes(...down: string[]): FakeCluster {
     metrics: ({ options }: RecordedRequest) => {
       const id = options?.node ?? '';
       if (down.includes(id)) return new ConcordError('UNREACHABLE');
-      return id === 'n1' ? LEADER_METRIC_ROWS : FOLLOWER_METRIC_ROWS;
+      return { rows: id === 'n1' ? LEADER_METRIC_ROWS : FOLLOWER_METRIC_ROWS, next: null };
     },
   });
 }
@@ -142,13 +142,16 @@ describe('`metrics` command', () => {
       'disk_sync_seconds_count                               20k     -          -   -',
       'disk_log_bytes                                        -       67.1MB     -   -',
     ]);
-    expect(renderText(await runCommandLine(new FakeCluster({ metrics: [] }), 'metrics nothing'), 'metrics')).to.equal(
-      '(none)',
-    );
+    expect(
+      renderText(
+        await runCommandLine(new FakeCluster({ metrics: { rows: [], next: null } }), 'metrics nothing'),
+        'metrics',
+      ),
+    ).to.equal('(none)');
   });
 
   it('prints a row for a limit even if only the limit matches the pattern', async () => {
-    const limits = new FakeCluster({ metrics: [metricRow('commands_parked_limit', {}, 16_384)] });
+    const limits = new FakeCluster({ metrics: { rows: [metricRow('commands_parked_limit', {}, 16_384)], next: null } });
     expect(renderText(await runCommandLine(limits, 'metrics *_limit @n1'), 'metrics')).to.equal(
       'metric           n1  limit\ncommands_parked   -  16.4k',
     );

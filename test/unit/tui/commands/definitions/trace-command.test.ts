@@ -3,6 +3,7 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
+import { ConcordError } from '../../../../../protocol/errors.js';
 import { toOtlp } from '../../../../../tui/commands/definitions/cluster/otlp.js';
 import { complete, NO_COMPLETION_NAMES } from '../../../../../tui/commands/parser/complete.js';
 import { addYesFlag } from '../../../../../tui/commands/parser/confirm.js';
@@ -99,12 +100,13 @@ describe('`slowest` command', () => {
     const waits = [{ what: 'disk', where: 'n2', who: '', ms }] as const;
     return { command: 'enqueue(5)', client: 'web', group: 's0', index: ms, ms, since_ms: 1000, waits };
   };
-  /** Creates a fake cluster in which n1 and n2 report slow commands. n3 runs an earlier release, which reports none. */
+  /** Creates a fake cluster in which n1 and n2 report slow commands. n3 does not respond. */
   const cluster = () =>
     new FakeCluster({
       status: ({ options }: RecordedRequest) => {
         const slowest = { n1: [slowCommand(9), slowCommand(3)], n2: [slowCommand(200)] }[options?.node ?? ''];
-        return nodeState(options?.node ?? '', slowest === undefined ? {} : { slowest });
+        if (slowest === undefined) throw new ConcordError('UNREACHABLE');
+        return nodeState(options?.node ?? '', { slowest });
       },
     });
 
@@ -117,7 +119,7 @@ describe('`slowest` command', () => {
       [3, 'n1'],
     ]);
     expect(rows[0]?.waits).to.equal('the disk of n2 200ms');
-    expect(notes).to.deep.equal(['no data from n3: unreachable, or running an earlier release']);
+    expect(notes).to.deep.equal(['no data from n3: unreachable']);
   });
 
   it('queries only the node that is specified with @', async () => {

@@ -341,7 +341,7 @@ describe('CLI cluster commands', () => {
     expect(cluster.requests.at(-1)).to.deep.include({ name: 'session.close', argument: [14] });
   });
 
-  it('fetches all pages of `sessions`, and stops if the node does not support pagination', async () => {
+  it('fetches all pages of `sessions`', async () => {
     const reported = Array.from({ length: 2500 }, (_, i) => ({ id: i + 1 }));
     const pages = ({ argument }: RecordedRequest) => {
       const { after } = argument as { after: number };
@@ -350,9 +350,6 @@ describe('CLI cluster commands', () => {
     expect(await runForResult(createCommandContext(new FakeCluster({ sessions: pages })), 'sessions')).to.have.length(
       2500,
     );
-    expect(
-      await runForResult(createCommandContext(new FakeCluster({ sessions: reported.slice(0, 1000) })), 'sessions'),
-    ).to.have.length(1000);
   });
 });
 

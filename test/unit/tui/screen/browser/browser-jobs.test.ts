@@ -31,8 +31,11 @@ async function browse(states: readonly string[], attributes = {}, responses: Pre
     'queue.retry': 'blocked',
     'queue.discard': 'dead',
     'queue.reschedule': null,
-    'queue.logs': new ConcordError('UNKNOWN_COMMAND'),
-    'queue.why': new ConcordError('UNKNOWN_COMMAND'),
+    'queue.logs': [
+      ['lines', []],
+      ['total', 0],
+    ],
+    'queue.why': [['ready', 0]],
     'queue.get': (request: RecordedRequest) => {
       const state = jobs.get(numberAt(request, 0));
       return state === undefined ? null : jobResponse(numberAt(request, 0), state, attributes);
@@ -78,18 +81,14 @@ describe('jobs in the browser', () => {
     expect(idsSentWith('queue.discard')).to.eql([]);
   });
 
-  for (const [cluster, responses] of Object.entries({
-    'a current cluster': {},
-    'a cluster of release 0.2.0': { 'queue.get': new ConcordError('UNKNOWN_COMMAND') },
-  }))
-    it(`checks the state again immediately before a removal on ${cluster}`, async () => {
-      const { jobs, press, idsSentWith } = await browse(['dead', 'dead'], {}, responses);
-      await press('x');
-      jobs.set(1, 'ready');
-      expect(await press('y')).to.contain('was not removed: it is now ready');
-      await press('down', 'x', 'y');
-      expect(idsSentWith('queue.discard')).to.eql([2]);
-    });
+  it('checks the state again immediately before a removal', async () => {
+    const { jobs, press, idsSentWith } = await browse(['dead', 'dead']);
+    await press('x');
+    jobs.set(1, 'ready');
+    expect(await press('y')).to.contain('was not removed: it is now ready');
+    await press('down', 'x', 'y');
+    expect(idsSentWith('queue.discard')).to.eql([2]);
+  });
 
   it('warns that a removal aborts a handler or fails a parent', async () => {
     expect(await (await browse(['taken'])).press('x')).to.contain('handler is aborted');

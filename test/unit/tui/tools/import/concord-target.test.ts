@@ -25,7 +25,7 @@ describe('Concord as the target of an import', () => {
       return items;
     };
     const cluster = stub<Cluster>({ queue: () => stub<never>(), cache: () => stub<never>() });
-    const target = new ConcordTarget({ cluster, tag: '{bull}', isCurrent: true, storesChunks: true }, 'bull', 'q');
+    const target = new ConcordTarget({ cluster, tag: '{bull}' }, 'bull', 'q');
     Object.assign(patch(target, { readChildren: async () => [], isUnfinished: async () => true }), { command });
     const jobs = new Map(['a', 'b', 'c'].map(toJob).map((job) => [job.key, job]));
     const children = Array.from(jobs.keys(), (key) => ({ key, standing: 'unprocessed' as const }));

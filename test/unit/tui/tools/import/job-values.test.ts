@@ -15,16 +15,14 @@ const toPlanned = (...job: Parameters<typeof createJob>) =>
   );
 
 describe('large values in a move', () => {
-  for (const [data, result, storesChunks, verdict] of [
-    [MAX, MAX, true, 'accepted'],
-    [MAX + 1, 1, true, 'its data has 16777217 bytes'],
-    [1, MAX + 1, true, 'its return value has 16777217 bytes'],
-    [490_000, 490_000, false, 'accepted'],
-    [490_000, 490_001, false, 'upgrade all nodes'],
+  for (const [data, result, verdict] of [
+    [MAX, MAX, 'accepted'],
+    [MAX + 1, 1, 'its data has 16777217 bytes'],
+    [1, MAX + 1, 'its return value has 16777217 bytes'],
   ] as const)
-    it(`checks ${data} bytes of data and a result of ${result}, ${storesChunks ? 'with' : 'without'} chunks: ${verdict}`, () => {
+    it(`checks ${data} bytes of data and a result of ${result}: ${verdict}`, () => {
       const job = toPlanned('x', 'completed', { data: '1'.repeat(data), returnvalue: '1'.repeat(result) });
-      expect(checkJob(job, 'bull', storesChunks) ?? 'accepted').to.contain(verdict);
+      expect(checkJob(job, 'bull') ?? 'accepted').to.contain(verdict);
     });
 
   it("counts omitted data against the queue's limit", () => {
