@@ -2,11 +2,10 @@
 import { mkdir, open, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { redactSecrets } from '../../protocol/secrets/secret-text.js';
+import { HISTORY_LINES_MAX } from './editor/history.js';
 import { WrappedSecretDetector } from './recording/wrapped-secrets.js';
 import type { HistoryFile } from './screen-context.js';
 
-/** The history file is trimmed to this many lines when it reaches twice as many. */
-export const HISTORY_LINES_MAX = 1000;
 const LINE_LENGTH_MAX = 65_536;
 
 /** Opens the command history file; null disables persistence. Read and write errors are ignored. */
@@ -32,6 +31,7 @@ export function openHistory(file: string | null): HistoryFile {
     try {
       await mkdir(dirname(file), { recursive: true, mode: 0o700 });
       await appendPrivate(file, `${line}\n`);
+      // The file is trimmed only when it has twice as many lines as are kept.
       if (++lineCount < 2 * HISTORY_LINES_MAX) return;
       // Reload the file, because another process may have appended lines.
       const kept = await load();

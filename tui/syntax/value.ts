@@ -26,7 +26,6 @@ import { spellString } from './misread-arguments.js';
 import { NAME_PATTERN, NAME_RULE_TEXT } from './names.js';
 import { parseBareNumber, parseJsonNumber } from './number.js';
 import { readPartitionSides } from './partition-sides.js';
-import { readTime } from './time.js';
 import { quoteTruncated, usageError } from './usage-error.js';
 
 /** The lifetime of something that does not expire. */
@@ -280,4 +279,19 @@ function readChoice(token: Token, choices: object): string {
   throw usageError(`expected ${names.join(' or ')}, got ${quoteTruncated(token.text)}`, token.start, {
     suggestion: findClosestName(token.text, names),
   });
+}
+
+/** The offset is required, because the same command must mean the same time on every machine. */
+const ISO_TIME = /^(\d{4}-\d\d-\d\d)T\d\d:\d\d(?::\d\d(?:\.\d+)?)?(?:Z|[+-]\d\d:\d\d)$/;
+
+/** Parses ISO 8601 text, and returns ms since 1970. @throws ConcordError USAGE */
+function readTime({ text, start }: Token, name: string): number {
+  const [, day] = ISO_TIME.exec(text) ?? [];
+  const time = day === undefined ? Number.NaN : Date.parse(text);
+  // `Date.parse` accepts a day beyond the end of its month, and continues in the next month.
+  if (!Number.isNaN(time) && new Date(`${day}T00:00Z`).toISOString().startsWith(`${day}T`)) return time;
+  throw usageError(
+    `${name} must be an ISO 8601 time with an offset, such as 2030-01-31T08:00Z or 2030-01-31T09:00+01:00, got ${quoteTruncated(text)}`,
+    start,
+  );
 }

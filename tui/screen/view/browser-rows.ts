@@ -14,13 +14,12 @@ import { BOX_FRAME_WIDTH, drawBox } from './box.js';
 import { detailRows } from './browser-details.js';
 import { adviceRows, browserFooter, filterText, positionText, statusRows } from './browser-status.js';
 import { browserTableRows } from './browser-table.js';
+import { CAPTION_MARGIN } from './node-panes.js';
 import { dim, fadeRow, fitRow, joinSegments, LAST_KNOWN_MARK, rowWidth, type ScreenRow, span } from './row.js';
 import type { Theme } from './theme.js';
 
 /** The screen's header and the two borders. */
 const FRAME_ROWS = 3;
-/** The cells of a border that a caption cannot use. */
-const CAPTION_MARGIN = 5;
 const STATUS_ROWS_MAX = 3;
 /** The tabs and the column headers. */
 const LIST_HEADER_ROWS = 2;

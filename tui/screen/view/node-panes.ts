@@ -14,7 +14,7 @@ import type { Theme } from './theme.js';
 
 const FRAME_ROWS = 2;
 /** The cells of a border that a caption cannot use. */
-const CAPTION_MARGIN = 5;
+export const CAPTION_MARGIN = 5;
 const LINE_ROWS_MAX = 4;
 /** The warnings of a node's log that the sentence `lost contact with n2` already covers. */
 const CONTACT_WARNING = /^peer (down|unreachable)\b/;

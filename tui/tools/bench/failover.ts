@@ -7,6 +7,7 @@ import { ConcordError } from '../../../protocol/errors.js';
 import { pollUntil } from '../../platform/control-flow.js';
 import type { Supervisor } from '../../supervisor/types.js';
 import { type BenchTarget, waitUntilSettled } from './load/target.js';
+import { FAILURE_BACKOFF_MS } from './measurement/pipeline.js';
 import { countErrors, type FailoverResult, median, roundTo, sampleLoadAverage } from './measurement/results.js';
 import { createInterruptedError } from './measurement/workload.js';
 
@@ -15,7 +16,6 @@ const FAILOVER_TIMEOUT_MS = 30_000;
 /** Commands acknowledged before each fault, so that the client has already found the leader. */
 const WARM_UP_COMMANDS = 50;
 const POLL_INTERVAL_MS = 1;
-const FAILURE_BACKOFF_MS = 5;
 const MESSAGE_BODY = encode(Buffer.alloc(256, 'x'));
 
 const FAILOVER_FAULTS = [

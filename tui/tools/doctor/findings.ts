@@ -9,6 +9,7 @@ import { avoidancesOf, describeAvoidance, describeSlowness, slownessRemedy } fro
 import type { ClusterStatus } from '../../health/cluster-status.js';
 import { findProblems, renewalAdviceFor } from '../../health/problems.js';
 import { DEFAULT_PLACE } from '../../syntax/advice.js';
+import { DAY_MS } from '../../syntax/limits.js';
 
 /** An `error` means that something does not work. A `warning` means that it works but needs attention. */
 export interface DoctorFinding {
@@ -62,7 +63,7 @@ const P99_SYNC_SECONDS_MAX = 0.1;
 /** File descriptors that a node needs besides established connections: files and pending handshakes. */
 const RESERVED_DESCRIPTORS = 384;
 const NTP_REMEDY = 'run `timedatectl set-ntp true`, or install chrony';
-const WEEK_MS = 7 * 86_400_000;
+const WEEK_MS = 7 * DAY_MS;
 
 /** `now` is in ms since the Unix epoch. */
 export function diagnoseMachine(facts: MachineFacts, now: number): DoctorFinding[] {

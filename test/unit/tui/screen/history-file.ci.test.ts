@@ -3,7 +3,8 @@ import { mkdtemp, readFile, rm, stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { HISTORY_LINES_MAX, openHistory } from '../../../../tui/screen/history-file.js';
+import { HISTORY_LINES_MAX } from '../../../../tui/screen/editor/history.js';
+import { openHistory } from '../../../../tui/screen/history-file.js';
 
 describe('command history file', () => {
   let directory: string;

@@ -30,11 +30,11 @@ import { listSessions } from './list-sessions.js';
 import { LOG_ROWS_FORMAT, type LogRow, toDisplayedLogRow } from './log-rows.js';
 import { addNode, describeForcedRemoval, removeNode } from './members.js';
 import { buildMetricTable, fetchMetrics } from './metric-table.js';
+import { NODE_ARGUMENT } from './node-arguments.js';
 import { describeLeaderlessCopy } from './quorum-hint.js';
 import { formatAvoidedColumn, omitEmptyZones, type StatusSummaryInput, summarizeStatus } from './status-summary.js';
 import { formatToleranceLines } from './tolerance-text.js';
 
-const NODE_ARGUMENT = { name: 'node', kind: 'node', help: 'the node ID, or a word such as `leader`' } as const;
 const GROUP_FLAG = {
   name: 'group',
   kind: 'group',

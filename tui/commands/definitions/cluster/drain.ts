@@ -9,8 +9,8 @@ import { AdviceError, advice, suggest, type Text } from '../../../syntax/advice.
 import { formatNames } from '../../../syntax/names.js';
 import { defineCommand } from '../define-command.js';
 import { isDrainKnown, listLedGroups, listRemainingGroups } from './drain-progress.js';
+import { NODE_ARGUMENT } from './node-arguments.js';
 
-const NODE_ARGUMENT = { name: 'node', kind: 'node', help: 'the node ID, or a word such as `leader`' } as const;
 const POLL_INTERVAL_MS = 100;
 /** Without `--timeout`, `drain` stops waiting if no leadership has moved for this long. */
 const DRAIN_STALL_MS = 30_000;

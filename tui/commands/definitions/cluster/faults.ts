@@ -11,9 +11,7 @@ import { AdviceError, advice, suggest, type Text } from '../../../syntax/advice.
 import { formatList } from '../../../syntax/names.js';
 import type { PartitionSides } from '../../../syntax/partition-sides.js';
 import { defineCommand } from '../define-command.js';
-import { FURTHER_NODES_ARGUMENT } from './further-nodes.js';
-
-const NODE_ARGUMENT = { name: 'node', kind: 'node', help: 'the node ID, or a word such as `leader`' } as const;
+import { FURTHER_NODES_ARGUMENT, NODE_ARGUMENT } from './node-arguments.js';
 
 const FAULTS_FORMAT = { description: 'a table, or `no faults`', text: formatFaults } as const;
 const NEEDS_FAULTS_HELP =

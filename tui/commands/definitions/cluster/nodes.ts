@@ -6,7 +6,7 @@ import type { NodeAction } from '../../../supervisor/types.js';
 import { advice, suggest, type Text } from '../../../syntax/advice.js';
 import type { CliCommandSpec } from '../../../syntax/command-spec.js';
 import { defineCommand } from '../define-command.js';
-import { FURTHER_NODES_ARGUMENT } from './further-nodes.js';
+import { FURTHER_NODES_ARGUMENT } from './node-arguments.js';
 
 export const NODE_COMMANDS = {
   start: defineNodeCommand('start', {

@@ -10,9 +10,8 @@ import { formatName } from '../../../syntax/format-value.js';
 import { defineCommand } from '../define-command.js';
 import { followRows } from '../follow-rows.js';
 import { findResultDecoder } from './bullmq-queues.js';
-import { findJobId, JOB_ID_ARGUMENT, JOB_SELECTION_FLAGS, toJobReference } from './job-selection.js';
+import { findJobId, JOB_ID_ARGUMENT, JOB_SELECTION_FLAGS, QUEUE_ARGUMENT, toJobReference } from './job-selection.js';
 
-const QUEUE_ARGUMENT = { name: 'queue', kind: 'queue', help: 'the queue name' } as const;
 const RETENTION_HELP = 'The queue must retain events: enable that with `queue <queue> set keep=1h`.';
 const FIELDS_HELP =
   '`kind`: progress, failed, released, redriven, completed, dead, removed, replaced, purged or expired.\n`value`: the result of a completed job, or the reported progress.\n`reason`: why the job failed or ended, or why its result was not stored.\n`replacedBy`: the ID of the unique job that replaced the job, or null.';

@@ -5,6 +5,8 @@ import { ConcordError } from '../../../../protocol/errors.js';
 import { type CommandCall, type CommandOutcome, runWithReceipt } from '../../../connection/command-call.js';
 import { readAllPages } from '../complete-listing.js';
 
+export const QUEUE_ARGUMENT = { name: 'queue', kind: 'queue', help: 'the queue name' } as const;
+
 export const JOB_ID_ARGUMENT = {
   name: 'id',
   kind: 'index',

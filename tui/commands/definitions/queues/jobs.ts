@@ -24,9 +24,8 @@ import {
   JOB_SELECTION_FLAGS,
   LISTING_FLAGS,
   listJobs,
+  QUEUE_ARGUMENT,
 } from './job-selection.js';
-
-const QUEUE_ARGUMENT = { name: 'queue', kind: 'queue', help: 'the queue name' } as const;
 
 export type JobRow = ReturnType<typeof toJobRow>;
 

@@ -18,7 +18,7 @@ import { type CommandCall, type CommandOutcome, runAsOutcome } from '../../../co
 import { formatDuration } from '../../../format/format.js';
 import { formatRecord } from '../../../format/table.js';
 import { AdviceError, advice, suggest } from '../../../syntax/advice.js';
-import { DURATION_MS_MAX } from '../../../syntax/limits.js';
+import { DAY_MS, DURATION_MS_MAX } from '../../../syntax/limits.js';
 import { parseDuration } from '../../../syntax/value.js';
 import { ShardListing } from '../partial-results.js';
 import { omitUsualColumns } from '../screen-columns.js';
@@ -26,7 +26,6 @@ import { checkBullMQSettings, openQueue } from './bullmq-queues.js';
 import { expandRateSetting, formatRateLimits, parsePause, readThrottling } from './throttles.js';
 
 const QUEUES_PER_PAGE = 1000;
-const DAY_MS = 86_400_000;
 
 export async function listQueues(glob: string, call: CommandCall): Promise<CommandOutcome<QueueListingRow[]>> {
   const cluster = await call.cluster();

@@ -16,7 +16,7 @@ import { flagsOf, toOptions } from '../param-flags.js';
 import { PARTIAL_HELP } from '../partial-results.js';
 import { sizeHelp } from './chunked-values.js';
 import { JOB_FLAGS, toJobOptions } from './job-flags.js';
-import { FIRST_PAGE_JOBS, JOB_COUNT_ARGUMENT, LISTING_FLAGS } from './job-selection.js';
+import { FIRST_PAGE_JOBS, JOB_COUNT_ARGUMENT, LISTING_FLAGS, QUEUE_ARGUMENT } from './job-selection.js';
 import {
   acknowledge,
   changeDelivery,
@@ -29,7 +29,6 @@ import {
 import { describeProduced } from './produced-text.js';
 import { changeQueue, listQueues, SETTINGS_HELP, toScreenRows, toScreenText } from './queue-rows.js';
 
-const QUEUE_ARGUMENT = { name: 'queue', kind: 'queue', help: 'the queue name' } as const;
 const RECEIPT_ARGUMENT = {
   name: 'receipt',
   kind: 'receipt',

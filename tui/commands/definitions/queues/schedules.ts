@@ -10,8 +10,8 @@ import { readBodyFile } from '../body-file.js';
 import { defineCommand } from '../define-command.js';
 import { omitUsualColumns } from '../screen-columns.js';
 import { openQueue, SCHEDULER_ADVICE, warnOfBullMQ } from './bullmq-queues.js';
+import { QUEUE_ARGUMENT } from './job-selection.js';
 
-const QUEUE_ARGUMENT = { name: 'queue', kind: 'queue', help: 'the queue name' } as const;
 const SCHEDULE_ARGUMENT = {
   name: 'schedule',
   kind: 'text',

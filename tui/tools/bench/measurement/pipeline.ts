@@ -5,7 +5,7 @@ import { createDeferred } from '../../../platform/control-flow.js';
 import type { LatencyHistogram } from './histogram.js';
 
 /** Delay before a slot's next call after a failure, so that a cluster that rejects calls is not flooded. */
-const FAILURE_BACKOFF_MS = 5;
+export const FAILURE_BACKOFF_MS = 5;
 /** A pipeline continues after a failed call, but stops once this many calls have failed. */
 export const PIPELINE_FAILURES_MAX = 1000;
 

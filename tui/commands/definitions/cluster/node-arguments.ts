@@ -1,3 +1,5 @@
+export const NODE_ARGUMENT = { name: 'node', kind: 'node', help: 'the node ID, or a word such as `leader`' } as const;
+
 /** Follows the argument `node`. The command's `run` sees one node at a time: see `runOnSeveralNodes`. */
 export const FURTHER_NODES_ARGUMENT = {
   name: 'nodes',
