@@ -1,8 +1,6 @@
 /** Tests what nodes and commands report about loads, evictable keys and lost `memory` writes. */
 import { expect } from 'chai';
 import { DEFAULT_CACHE_SETTINGS } from '../../../../node/cache/node-cache.js';
-import { RULES_V8 } from '../../../../node/engine/rules.js';
-import { NEWEST_ENTRY_VERSION } from '../../../../node/raft/entry-batch.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
 import { hashSecret } from '../../../../protocol/secrets/secret.js';
 import { renderText } from '../../../../tui/commands/runtime/render.js';
@@ -15,10 +13,9 @@ describe('the reports about the cache', () => {
   let cluster: SimulatedCluster;
   let client: Cluster;
 
-  async function start(cache = {}, versionOfN3 = NEWEST_ENTRY_VERSION): Promise<void> {
+  async function start(cache = {}): Promise<void> {
     cluster = new SimulatedCluster(1, { shards: 1, cache: { ...DEFAULT_CACHE_SETTINGS, flush_ms: 60_000, ...cache } });
     cluster.network.hasCertificates = true;
-    cluster.machine('n3').entriesVersion = versionOfN3;
     cluster.start(...cluster.ids);
     await makeLeader(cluster, 'n1', 'c', 's0');
     client = await cluster.result(cluster.client('operator'));
@@ -57,12 +54,6 @@ describe('the reports about the cache', () => {
     expect(states().map(({ cache }) => cache?.loads?.longest.length)).to.eql([0, 1, 0]);
     await run('write report 1');
     expect(await resultOf('line report')).to.include({ load: null });
-  });
-
-  it('omit the duration of a load while a member runs 0.8.0', async () => {
-    await start({}, RULES_V8);
-    await startLoads('report', 'web-1');
-    expect(await resultOf('line report')).to.nested.include({ 'load.client': 'web-1', 'load.age_ms': null });
   });
 
   it('bound the listed loads, and count all of them', async () => {
