@@ -12,7 +12,8 @@ export function findStrayText(text: string): string | null {
   if (text.includes('\r')) return `${quoted} contains a carriage return; save the file with LF line endings`;
   if (/\p{Cc}/u.test(text)) return `${quoted} contains a control character; remove it`;
   if (text !== text.trim()) return `${quoted} begins or ends with a space; remove it`;
-  if (/^["'“”‘’]|["”]$/.test(text)) return `the quotes in ${text} are part of the value; remove them`;
+  if (/^["'\u201C\u201D\u2018\u2019]|["\u201D]$/.test(text))
+    return `the quotes in ${text} are part of the value; remove them`;
   return null;
 }
 

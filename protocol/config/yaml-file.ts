@@ -183,7 +183,7 @@ const LOOKALIKES = [
     message: 'found a no-break space, probably copied from a web page: replace it with a normal space',
   },
   {
-    pattern: /^[“”„‘’]/,
+    pattern: /^[\u201C\u201D\u201E\u2018\u2019]/,
     message: 'typographic quotes are not quotes in YAML: replace them with " or \', or quote the text to keep them',
   },
   {

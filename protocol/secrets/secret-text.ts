@@ -29,7 +29,8 @@ export function parseSecrets(value: unknown, origin: string): Secrets {
 function describeInvalidSecret(text: string): string {
   if (text === '') return `is empty; expected a secret: ${SECRET_FORMAT_HINT}`;
   if (/[\0\uFFFD]/.test(text)) return `is not UTF-8 text; ${UTF8_ADVICE}`;
-  if (/^\\?["'`‘’“”]|["'`‘’“”]$/.test(text)) return 'holds a value in quotes; remove the quotes';
+  if (/^\\?["'`\u2018\u2019\u201C\u201D]|["'`\u2018\u2019\u201C\u201D]$/.test(text))
+    return 'holds a value in quotes; remove the quotes';
   if (text.includes('-----BEGIN '))
     return `holds a PEM certificate or key instead of a secret; expected ${SECRET_FORMAT_HINT}`;
   if (/^(?:export\s+)?\w+\s*=\s*\S+@/.test(text))

@@ -28,6 +28,12 @@ describe('V8 code cache for bundles', () => {
     rmSync(directory, { recursive: true });
   });
 
+  // esbuild escapes other characters in strings, but not in regular expressions, which would then match wrongly.
+  it("finds only ASCII in the node's bundle, which it decodes as Latin-1", () => {
+    const bundle = readFileSync(new URL('../../../../node/program.bundle.js', import.meta.url), 'utf8');
+    expect(bundle.match(/\P{ASCII}.{0,60}/gu)).to.equal(null);
+  });
+
   it('runs a bundle with its own URL and a working `require`', () => {
     const path = writeBundle(
       'a.js',
