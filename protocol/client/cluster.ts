@@ -59,8 +59,6 @@ const queueNameOf = (args: readonly unknown[]) => (args.length === 0 ? DEFAULT_Q
 export class Client implements Cluster {
   readonly clientId: string;
   readonly files: Files;
-  /** Shows the BullMQ backend that `command` calls its `listeners`, unlike the client of an older copy of the library. */
-  readonly hasWaitListeners = true;
   readonly #connection: ClusterConnection;
   readonly #monitor: ConnectionMonitor;
   readonly #observers: NodeObservers;
@@ -170,12 +168,6 @@ export class Client implements Cluster {
     this.#connection.session.ensureOpen();
   }
 
-  /** True if all connected nodes have the feature `order`. Not part of the public `Cluster`. */
-  get keepsBullMQOrder(): boolean {
-    const links = this.#connection.links.all.filter((link) => link.isUp);
-    return links.length > 0 && links.every((link) => link.hasFeature('order'));
-  }
-
   /** True while commands wait for the upload of a chunked value. Not part of the public `Cluster`. */
   get isUploading(): boolean {
     return this.#connection.isUploading;
@@ -219,13 +211,7 @@ export class Client implements Cluster {
       const policy = { isUnbatched: true, isUrgent: isUrgent ?? false, confirmsEagerly, copiesValues, ...listeners };
       const run = () =>
         name === 'queue.dequeue'
-          ? this.#connection.compatibility.call(
-              destination,
-              'queue.take',
-              copyArgument(argument) as [number],
-              options,
-              fullResponse,
-            )
+          ? this.#connection.runAt(destination, 'queue.take', copyArgument(argument) as [number], options, fullResponse)
           : this.#connection.runAt(destination, name, argument, options, fullResponse, policy);
       return this.#reportOutages(name, destination, options, run);
     });

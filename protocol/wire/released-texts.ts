@@ -11,12 +11,8 @@ interface WireError {
   readonly details: ErrorDetails;
 }
 
-/** Messages of UNKNOWN_COMMAND that name neither the cause nor the remedy. The last one comes from release 0.2.0. */
-const GENERIC_UNKNOWN_COMMAND_MESSAGES: ReadonlySet<string> = new Set([
-  '',
-  CODES.UNKNOWN_COMMAND.meaning,
-  'The node does not know this command, or a member does not.',
-]);
+/** Messages of UNKNOWN_COMMAND that name neither the cause nor the remedy. */
+const GENERIC_UNKNOWN_COMMAND_MESSAGES: ReadonlySet<string> = new Set(['', CODES.UNKNOWN_COMMAND.meaning]);
 
 /** Returns a node's error with the code and the details that its text implies. */
 export function translateError(error: WireError): WireError {
@@ -27,11 +23,6 @@ export function translateError(error: WireError): WireError {
   // The client sends only job options that it has validated.
   if (code === 'INVALID' && message.endsWith('expected [name, value] with a known name'))
     return unsupported('an option of this job');
-  if (code === 'INVALID' && message.includes('user.set has other arguments'))
-    return { code, message, details: { ...details, malformed: true } };
-  // Releases up to 0.7.0 do not send this detail.
-  if (code === 'UNKNOWN_MEMBER' && message.includes('was lost'))
-    return { code, message, details: { ...details, data_lost: true } };
   return error;
 }
 

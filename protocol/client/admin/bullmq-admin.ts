@@ -1,6 +1,6 @@
 /** Lets the CLI, the browser and Bull Board administer a BullMQ queue with the methods of a native queue. */
 
-import { ConcordError, isUnknownCommand } from '../../errors.js';
+import { ConcordError } from '../../errors.js';
 import { decodeResult } from '../../schema/job-results.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../schema/operations.js';
 import { fromPairs, toPairs, type ValuesByName } from '../../schema/primitives/named-values.js';
@@ -27,7 +27,6 @@ import {
   invertPriority,
   nextJobIdOf,
   OPTIONS_ATTRIBUTE,
-  parseBody,
   SCHEDULER_ATTRIBUTE,
 } from './bullmq-codec.js';
 import { isBullMQQueue, unlessCode } from './bullmq-detection.js';
@@ -58,7 +57,6 @@ export async function administerQueue(
     : (cluster.queue(name) as NativeQueue);
 }
 
-/** Nodes of 0.4.0 have no `bullmq.*` operations. There, each method uses the native call, or refuses if that is unsafe. */
 export class BullMQAdmin {
   readonly #cluster: Cluster;
   readonly #name: string;
@@ -85,8 +83,8 @@ export class BullMQAdmin {
     const job = await this.#native.readJob(id, options, downloads);
     if (job?.state !== 'completed' || job.resultError === undefined) return job && decodeBullMQJob(job);
     // The native read omits a result of more than 64 KiB.
-    const read = this.#cluster.read('bullmq.job', [id, ['result']], { ...options, queue: this.#name });
-    const { parts } = fromPairs(((await unlessCode(read, 'UNKNOWN_COMMAND'))?.value ?? []) as ResultOf<'bullmq.job'>);
+    const { value } = await this.#cluster.read('bullmq.job', [id, ['result']], { ...options, queue: this.#name });
+    const { parts } = fromPairs(value as ResultOf<'bullmq.job'>);
     const { value: result } = decodeResult(parts?.[0] ?? null);
     const { resultError: _, ...fields } = job;
     return decodeBullMQJob(result === undefined ? job : { ...fields, result });
@@ -95,27 +93,17 @@ export class BullMQAdmin {
   async update(id: number, { body, priority, state, ...options }: JobChange & CallOptions): Promise<unknown> {
     if (state !== undefined)
       throwInvalid('BullMQ owns the saved state of its jobs: change the body, which is the data of the job');
-    if (body !== undefined) {
-      const data = encodeData(body);
-      if ((await this.#change(id, 'data', { text: data }, options)) === undefined) {
-        const job = await this.#native.get(id, options);
-        await this.#native.update(id, { ...options, body: { ...parseBody(job?.body, job?.name ?? ''), data } });
-      }
-    }
+    if (body !== undefined) await this.#change(id, 'data', { text: encodeData(body) }, options);
     if (priority === undefined) return;
     const value = invertPriority(priority);
-    return (
-      (await this.#change(id, 'priority', { priority: value, value }, options)) ??
-      (await this.#native.update(id, { ...options, priority, state: { priority: value } }))
-    );
+    return await this.#change(id, 'priority', { priority: value, value }, options);
   }
 
   async retry(id: number, { completed = false, ...options }: JobChangeOptions = {}): Promise<JobState> {
     const { state, attributes } = await this.#require(id, options);
     const front = Boolean(Object(attributes[OPTIONS_ATTRIBUTE]).lifo);
     const from = completed && state === 'completed' ? state : 'failed';
-    if ((await this.#change(id, 'retry', { state: from, front }, options)) === undefined)
-      return await this.#native.retry(id, { ...options, completed });
+    await this.#change(id, 'retry', { state: from, front }, options);
     return 'children' in attributes && (await this.readJob(id, options, []))?.state === 'blocked' ? 'blocked' : 'ready';
   }
 
@@ -132,8 +120,7 @@ export class BullMQAdmin {
   }
 
   async reschedule(id: number, { delay_ms, ...options }: CallOptions & { readonly delay_ms: number }): Promise<void> {
-    if ((await this.#change(id, delay_ms === 0 ? 'promote' : 'delay', { value: delay_ms }, options)) === undefined)
-      await this.#native.reschedule(id, { ...options, delay_ms });
+    await this.#change(id, delay_ms === 0 ? 'promote' : 'delay', { value: delay_ms }, options);
   }
 
   async cancel(id: number, { completed = false, ...options }: JobChangeOptions): Promise<JobState> {
@@ -146,9 +133,7 @@ export class BullMQAdmin {
         job,
         'a BullMQ worker has locked it: wait for its end, or stop the worker and wait until the job has stalled',
       );
-    if (removed !== undefined) return job.state;
-    if (SCHEDULER_ATTRIBUTE in job.attributes && job.deliveries === 0) throw this.#schedulerRefusal(job);
-    return await this.#native.cancel(id, { ...options, completed });
+    return job.state;
   }
 
   async cancelFlow(id: number, options: CallOptions): Promise<number> {
@@ -158,12 +143,9 @@ export class BullMQAdmin {
     return 1;
   }
 
-  async redrive(request: CallOptions & { readonly n?: number }): Promise<number> {
-    const { n, ...options } = request;
+  async redrive({ n, ...options }: CallOptions & { readonly n?: number }): Promise<number> {
     if (n === 0) throwInvalid('the number of jobs to retry must be at least 1');
-    return (
-      (await this.#manage('retry', { state: 'failed', value: n }, options)) ?? (await this.#native.redrive(request))
-    );
+    return await this.#manage('retry', { state: 'failed', value: n }, options);
   }
 
   async purge(request: CallOptions & { readonly state?: JobState; readonly older_than_ms?: number }): Promise<number> {
@@ -173,15 +155,8 @@ export class BullMQAdmin {
     const pending = states.filter((state) => state === 'ready' || state === 'delayed');
     const before = Math.max(0, Date.now() - age_ms);
     let total = 0;
-    for (const state of states.flatMap((each) => BULLMQ_STATES_BY_STATE[each])) {
-      const count = await this.#manage(age_ms > 0 ? 'clean' : 'drain', { state, age_ms, before }, options);
-      if (count === undefined) {
-        if (pending.length > 0 && (await this.#keysFrom(this.#schedulerKey(), options))?.length !== 0)
-          throw this.#upgradeError('a purge that keeps job schedulers running', 'queue.drain()');
-        return await this.#native.purge(request);
-      }
-      total += count;
-    }
+    for (const state of states.flatMap((each) => BULLMQ_STATES_BY_STATE[each]))
+      total += await this.#manage(age_ms > 0 ? 'clean' : 'drain', { state, age_ms, before }, options);
     const left = await this.#native.counts(options);
     if (age_ms === 0 && pending.some((state) => left[state] > 0))
       this.#onNote('a purge keeps the next job of each BullMQ scheduler: see `schedules` and `unschedule`');
@@ -195,7 +170,7 @@ export class BullMQAdmin {
     // The schedulers go first, so that none adds a job to the deleted queue. Connected clients stay registered.
     const keys: string[] = [];
     for (const kind of ['scheduler', 'deduplication', 'metrics', 'meta'] as const)
-      for (const key of (await this.#keysFrom(bullMQKeyOf(this.#name, kind), options)) ?? []) keys.push(key);
+      for (const key of await this.#keysFrom(bullMQKeyOf(this.#name, kind), options)) keys.push(key);
     if (keys.length > 0) await this.#cluster.cache().deleteMany(keys, options);
     await this.#manage('obliterate', { force: true }, options);
     const { schedules } = await this.#native.delete(options);
@@ -213,7 +188,7 @@ export class BullMQAdmin {
 
   /** Yields each job scheduler whose cache key follows `after`, with that key. */
   async *schedulersAfter(after: string, options: CallOptions): AsyncGenerator<[key: string, scheduler: Schedule]> {
-    for (const key of (await this.#keysFrom(this.#schedulerKey(), options, after)) ?? []) {
+    for (const key of await this.#keysFrom(this.#schedulerKey(), options, after)) {
       const stored = await this.#cluster.cache().get<StoredScheduler>(key, options);
       if (stored)
         yield [key, decodeScheduler(stored, await this.#native.readJob({ key: nextJobIdOf(stored) }, options, []))];
@@ -223,9 +198,7 @@ export class BullMQAdmin {
   async unschedule(id: string, options: CallOptions): Promise<boolean> {
     // The id of a scheduler need not be a valid name of a native schedule.
     if (await unlessCode(this.#native.unschedule(id, options), 'INVALID')) return true;
-    const removed = await this.#command('bullmq.schedule', [id, 'remove', []], options);
-    if (removed === undefined) throw this.#upgradeError('removing a job scheduler', 'queue.removeJobScheduler()');
-    return removed !== null;
+    return (await this.#command('bullmq.schedule', [id, 'remove', []], options)) !== null;
   }
 
   #adminOf(queue: string): BullMQAdmin {
@@ -249,11 +222,11 @@ export class BullMQAdmin {
     return bullMQKeyOf(this.#name, 'scheduler');
   }
 
-  /** Returns undefined if the user cannot read the keys, which a listing would omit silently. */
-  async #keysFrom(start: string, options: CallOptions, after = ''): Promise<string[] | undefined> {
+  /** Adds a note if the user cannot read the keys, which a listing would omit silently. */
+  async #keysFrom(start: string, options: CallOptions, after = ''): Promise<string[]> {
     if (!(await unlessCode(this.#cluster.read('line.find', [], { ...options, queue: start }), 'FORBIDDEN'))) {
       this.#onNote(`BullMQ's job schedulers were skipped: they need permission on the keys ${this.#name}:*`);
-      return undefined;
+      return [];
     }
     const keys: string[] = [];
     for await (const key of this.#cluster.cache().keys(start, { ...options, after })) keys.push(key);
@@ -266,21 +239,15 @@ export class BullMQAdmin {
     return job;
   }
 
-  /** Returns undefined if the nodes do not have the operation. */
   async #command<N extends OperationName>(name: N, argument: ArgumentOf<N>, options: CallOptions) {
-    try {
-      return (await this.#cluster.command(name, argument, { ...options, queue: this.#name })).value as ResultOf<N>;
-    } catch (error) {
-      if (isUnknownCommand(error)) return undefined;
-      throw error;
-    }
+    return (await this.#cluster.command(name, argument, { ...options, queue: this.#name })).value as ResultOf<N>;
   }
 
   async #change(id: number, action: ArgumentOf<'bullmq.change'>[1], fields: ChangeFields, options: CallOptions) {
     try {
       const pairs = toPairs<ArgumentOf<'bullmq.change'>[2][number]>(fields);
       const result = await this.#command('bullmq.change', [id, action, pairs], options);
-      return result && CHANGE_RESULT.toFields(result).value;
+      return CHANGE_RESULT.toFields(result).value;
     } catch (error) {
       const refusal = error instanceof ConcordError && error.details['refusal'];
       if (!refusal) throw error;
@@ -292,13 +259,13 @@ export class BullMQAdmin {
 
   async #manage(action: ArgumentOf<'bullmq.manage'>[0], fields: ValuesByName<ManageField>, options: CallOptions) {
     for (let cursor: number[] = []; ; ) {
-      const page: ResultOf<'bullmq.manage'> | undefined = await this.#command(
+      const page: ResultOf<'bullmq.manage'> = await this.#command(
         'bullmq.manage',
         [action, toPairs<ManageField>({ ...fields, cursor })],
         options,
       ).catch((error) => rethrowWithCount(error, cursor[0] ?? 0));
-      const progress = page && MANAGE_RESULT.toFields(page);
-      if (!progress?.cursor.length) return progress?.count;
+      const progress = MANAGE_RESULT.toFields(page);
+      if (progress.cursor.length === 0) return progress.count;
       ({ cursor } = progress);
     }
   }
@@ -314,13 +281,6 @@ export class BullMQAdmin {
     return this.#refusal(
       job,
       `it is the next job of the BullMQ scheduler ${job.attributes[SCHEDULER_ATTRIBUTE]}; remove the scheduler with \`unschedule\``,
-    );
-  }
-
-  #upgradeError(action: string, alternative: string): ConcordError {
-    return new ConcordError(
-      'UNKNOWN_COMMAND',
-      `in queue ${this.#name}, ${action} needs Concord 0.5.0 on all nodes: upgrade them, or use BullMQ's ${alternative}`,
     );
   }
 }

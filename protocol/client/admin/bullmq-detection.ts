@@ -26,12 +26,12 @@ export async function isBullMQQueue(cluster: Cluster, name: string, callOptions:
   if (parsed === undefined) return false;
   if (parsed.hasDefaultPrefix) return true;
   const { fence: _fence, onReceipt: _onReceipt, trace: _trace, ...options } = callOptions;
-  const settings = await unlessCode(cluster.queue(name).settings(undefined, options), 'FORBIDDEN', 'UNKNOWN_COMMAND');
+  const settings = await unlessCode(cluster.queue(name).settings(undefined, options), 'FORBIDDEN');
   if (settings?.reposition && settings.max_deliver === 0 && !settings.quarantine) return true;
   // A queue of release 0.4.0, or one that has never had a job, has only its metadata.
   const key = bullMQKeyOf(name, 'meta');
   const read = cluster.read('line.keys', [key, '', 1], { ...options, group: cluster.groupOf(name) });
-  const rows = (await unlessCode(read, 'FORBIDDEN', 'INVALID', 'UNKNOWN_COMMAND'))?.value ?? [];
+  const rows = (await unlessCode(read, 'FORBIDDEN', 'INVALID'))?.value ?? [];
   return (rows as ResultOf<'line.keys'>).some(([found, hasValue]) => found === key && hasValue !== false);
 }
 

@@ -130,7 +130,7 @@ export class CacheHost<R> implements ClientService {
   #isClosing = false;
   /** True once the session is being ended or its lines released. A lease renewal must not make the cache usable again. */
   #isEndingSession = false;
-  /** The progress of `line.release`, which fails while any replica runs 0.7.0 or earlier. */
+  /** The progress of `line.release`. */
   #release: 'unsent' | 'sent' | 'done' | 'failed' = 'unsent';
   #isClosed = false;
   readonly #givesInFlight = new Map<CommandSpec, { readonly lines: number; readonly hasValues: boolean }>();

@@ -1,6 +1,6 @@
 /** Lists a cluster's cache keys in sorted order, by merging the paged listings of all shards. */
 
-import { type ConcordError, isUnavailable, isUnknownCommand } from '../../errors.js';
+import { isUnavailable } from '../../errors.js';
 import { LIMITS } from '../../limits.js';
 import type { ArgumentOf, ResultOf } from '../../schema/operations.js';
 import { allGroupNames, COORDINATION_GROUP } from '../../schema/routing.js';
@@ -44,21 +44,15 @@ export async function* listKeys(
       return undefined;
     }
   }
-  async function readPage(group: string, cursor: string, loading: boolean): Promise<KeyPage> {
-    const argument: ArgumentOf<'line.keys'> = loading
+  function readPage(group: string, cursor: string): Promise<KeyPage> {
+    const argument: ArgumentOf<'line.keys'> = listsUnknown
       ? [prefix, cursor, KEYS_PER_PAGE, true]
       : [prefix, cursor, KEYS_PER_PAGE];
-    try {
-      return await connection.readAt({ group, name: '' }, 'line.keys', argument, options, responseValue<KeyPage>);
-    } catch (error) {
-      // Releases up to 0.8.0 reject `loading` as malformed.
-      if (!loading || !(isUnknownCommand(error) || (error as ConcordError).code === 'INVALID')) throw error;
-      return await readPage(group, cursor, false);
-    }
+    return connection.readAt({ group, name: '' }, 'line.keys', argument, options, responseValue<KeyPage>);
   }
   async function* listShardKeys(group: string): AsyncGenerator<string, void, undefined> {
     for (let cursor = after; ; ) {
-      const page = (await skipIfUnavailable(group, readPage(group, cursor, listsUnknown))) ?? [];
+      const page = (await skipIfUnavailable(group, readPage(group, cursor))) ?? [];
       const lastRow = page.at(-1);
       if (lastRow === undefined) return;
       const ownedKeys = page.flatMap(([key, exists]) => (exists === null ? [key] : []));

@@ -6,7 +6,6 @@ import type { LineRecord } from '../../coherence/cache-line.js';
 import type { CacheController } from '../../coherence/controller.js';
 import { createLookup } from '../../coherence/lookup.js';
 import { ABSENT_LOOKUPS_MAX, type RecentRead, RecentReads } from '../../coherence/recent-reads.js';
-import { isUnknownCommand } from '../../errors.js';
 import type { ResultOf } from '../../schema/operations.js';
 import { routeOperation } from '../../schema/routing.js';
 import type { ResolvedOptions } from '../session/arguments.js';
@@ -33,13 +32,13 @@ export class NearLookups<R> {
 
   /** Calls `done` with the key's record, or without one if the read needs a cache line. */
   lookUp(key: string, options: ResolvedOptions, done: (record?: LineRecord) => void): void {
-    const { compatibility, env, links, timers } = this.#connection;
+    const { env, links, timers } = this.#connection;
     const { admission } = this.#controller;
     const isVolatile = admission.isVolatile(key);
     // A key that is cached, requested or recently invalidated probably exists, so a lookup would only add a round trip.
     const state = this.#controller.stateOf(key);
     const isWorthwhile = state === undefined || (isVolatile && state === 'I' && !this.#controller.isRequesting(key));
-    const canLookUp = !this.#hasListeners() && !env.usesTextbookCache && !compatibility.isRejected('line.lookup');
+    const canLookUp = !this.#hasListeners() && !env.usesTextbookCache;
     const read = isWorthwhile && canLookUp ? this.#reads.add(key, 0, timers.now()) : undefined;
     if (read === undefined || read.count > ABSENT_LOOKUPS_MAX) {
       done();
@@ -65,10 +64,7 @@ export class NearLookups<R> {
           createLookup({ correlation, deadline_ms, key }, group, { no_value: !isVolatile, evicted_grant: 0 }),
         responseValue<ResultOf<'line.lookup'>>,
       )
-      .then(onResult, (error: unknown) => {
-        if (isUnknownCommand(error)) compatibility.onRejected('line.lookup');
-        done();
-      });
+      .then(onResult, () => done());
   }
 
   /** Called when the key has been read through a cache line, whose recall reports the next change. */

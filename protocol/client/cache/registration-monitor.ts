@@ -1,7 +1,7 @@
 /**
  * Notices when a client's registered keys in one shard are deleted, as they are if the user loses the write permission.
  * One subscription covers many keys, and is silent while all of them are bound to the session. If the subscription
- * fails, as on a node before 0.7.0, each registration checks its own key once per interval.
+ * fails, each registration checks its own key once per interval.
  */
 import { ConcordError } from '../../errors.js';
 import { LIMITS } from '../../limits.js';

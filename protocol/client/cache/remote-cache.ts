@@ -9,10 +9,10 @@ import {
   withDecodedValue,
 } from '../../coherence/wire.js';
 import { encode } from '../../encoding/codec.js';
-import { ConcordError, isUnknownCommand } from '../../errors.js';
+import { ConcordError } from '../../errors.js';
 import { type ArgumentOf, OPERATIONS, type ResultOf } from '../../schema/operations.js';
 import { routeOperation } from '../../schema/routing.js';
-import { EVICTABLE, LINE_STATUS, READ_FLAGS } from '../../schema/services/cache.js';
+import { READ_FLAGS } from '../../schema/services/cache.js';
 import { INCREMENT_RESULT } from '../../schema/services/key-operations.js';
 import { getOrInsert } from '../../util/maps.js';
 import {
@@ -402,9 +402,7 @@ export class RemoteCache<T> implements CacheReads<T> {
   /** Returns undefined if the option is not set. */
   #parseEvictable(options: WriteOptions | undefined): boolean | undefined {
     if ((options?.evictable ?? undefined) === undefined) return undefined;
-    const evictable = checkFlag('evictable', options?.evictable);
-    if (evictable) this.#connection.compatibility.checkOption(EVICTABLE);
-    return evictable;
+    return checkFlag('evictable', options?.evictable);
   }
 
   async #sendIncrement(
@@ -425,7 +423,7 @@ export class RemoteCache<T> implements CacheReads<T> {
 
   /** Returns what `line.ttl` would, or undefined if that command is needed. */
   async #readTtlAtNode(key: string, resolved: ResolvedOptions): Promise<number | null | undefined> {
-    // Nodes up to 0.7.0 ignore `ttl`. The other flags keep them from taking the cache line and sending the value.
+    // The other flags keep the node from taking the cache line and sending the value.
     const flags = READ_FLAGS.ttl | READ_FLAGS.heldOnly | READ_FLAGS.noValue;
     const response = await this.#withBypass(
       (isFinal) => this.#readAtNode(key, { ...resolved, onReceipt: undefined }, flags, isFinal),
@@ -512,8 +510,6 @@ export class RemoteCache<T> implements CacheReads<T> {
   ): Promise<CallResponse> {
     const writeThroughLog = (options: ResolvedOptions) => this.#writeThroughLog(key, name, change, options);
     if (durability === 'quorum' || resolved.fence !== '') return writeThroughLog(resolved);
-    // The cache of release 0.2.0 would reject the write as malformed. Through the log, the error names the cause.
-    if (!isUnnamedWrite(name) && this.#connection.compatibility.hasNodeBefore030) return writeThroughLog(resolved);
     this.flushIncrements();
     const body = isUnnamedWrite(name) ? encodeRequestBody(name, 'command', change) : encode([name, change]);
     return this.#withLogFallback(
@@ -544,49 +540,20 @@ export class RemoteCache<T> implements CacheReads<T> {
       },
       write: async (value, version, { expire_ms, evictable }, resolved) => {
         connection.checkCall(undefined);
-        const write = (ttl_ms: number, mark: boolean | null, options: ResolvedOptions) => {
-          const fields = { value, expire_ms: ttl_ms, condition: ['version', version], evictable: mark } as const;
-          return this.#sendWrite(
-            key,
-            'line.write',
-            OPERATIONS['line.write'].argument.toTuple(fields),
-            durability,
-            options,
-          );
-        };
-        // A key that does not exist has no expiry to keep.
-        if (version === 0) return write(expire_ms ?? 0, evictable ?? false, resolved);
-        const deadline_ms = connection.timers.now() + resolved.timeout_ms;
-        // No key is evictable until all nodes support it, so there is no mark to keep.
-        const isMarkKnown = connection.compatibility.findOlderNode(EVICTABLE.since) === undefined;
-        try {
-          if (expire_ms !== undefined)
-            return await write(expire_ms, evictable ?? (isMarkKnown ? null : false), resolved);
+        // A key that does not exist has no expiry and no mark to keep.
+        if (version !== 0 && expire_ms === undefined) {
           const change = OPERATIONS['line.update'].argument.toTuple({ value, version, evictable });
-          return await this.#sendWrite(key, 'line.update', change, durability, resolved);
-        } catch (error) {
-          // Release 0.2.0 has no `line.update`, and 0.7.0 no `evictable`. Their caches reject such an argument as INVALID.
-          if (!isUnknownCommand(error) && !(error instanceof ConcordError && error.code === 'INVALID')) throw error;
+          return this.#sendWrite(key, 'line.update', change, durability, resolved);
         }
-        const remaining = () => ({ ...resolved, timeout_ms: Math.max(1, deadline_ms - connection.timers.now()) });
-        return write(expire_ms ?? (await this.#readTimeToExpiry(key, remaining)), evictable ?? false, remaining());
+        const change = OPERATIONS['line.write'].argument.toTuple({
+          value,
+          expire_ms: expire_ms ?? 0,
+          condition: ['version', version],
+          evictable: evictable ?? (version === 0 ? false : null),
+        });
+        return this.#sendWrite(key, 'line.write', change, durability, resolved);
       },
     };
-  }
-
-  /** Returns the time until the key expires, in ms, or 0 if it never expires. */
-  async #readTimeToExpiry(key: string, resolved: () => ResolvedOptions): Promise<number> {
-    const options = () => toCallOptions({ ...resolved(), onReceipt: undefined });
-    // A read through the Raft log makes the owning cache flush, so that the shard has the key's current expiry.
-    await this.#connection.runAt(this.#shardFor(key), 'line.read', [], options(), fullResponse);
-    const line = await this.#connection.readAt(
-      this.#shardFor(key),
-      'line.find',
-      [],
-      options(),
-      responseValue<ResultOf<'line.find'>>,
-    );
-    return line === null ? 0 : LINE_STATUS.toFields(line).ttl_ms;
   }
 
   /** Writes through a node's cache. A retry goes only to the same node process, which deduplicates the write. */

@@ -5,7 +5,7 @@
 
 import { decodeCacheValue, encodeCacheValue } from '../../coherence/wire.js';
 import { copyAsStored } from '../../encoding/user-value.js';
-import { ConcordError, type ErrorCode, isUnknownCommand } from '../../errors.js';
+import { ConcordError, type ErrorCode } from '../../errors.js';
 import { CallbackTimer } from '../../platform/timer-heap.js';
 import type { ResultOf } from '../../schema/operations.js';
 import type { RequestDestination } from '../../schema/routing.js';
@@ -147,15 +147,12 @@ export class SharedLoad {
       this.#abandon(lease);
     };
     try {
-      return await this.#connection.compatibility.call(shard, 'line.load', [load_timeout_ms, waits], options, decode, {
+      return await this.#connection.runAt(shard, 'line.load', [load_timeout_ms, waits], options, decode, {
         onLateResult,
       });
     } catch (error) {
       if (error instanceof ConcordError && error.code === 'SESSION_EXPIRED') return ['retry', NO_LEASE];
-      if (!isUnknownCommand(error)) throw toDefiniteError(error);
-      // Older nodes do not record the deletion of a missing key, so a stored value could be stale.
-      for (const member of this.#members) member.onNotStored(error as ConcordError);
-      return ['bypass', NO_LEASE];
+      throw toDefiniteError(error);
     }
   }
 
@@ -213,7 +210,7 @@ export class SharedLoad {
     const policy = { mustRun: true, runsWhileClosing: this.#connection.sessionKeeper.isKept };
     this.#connection
       .runAt(this.#target.shard, 'line.abandon', argument, undefined, responseValue, policy)
-      // Release 0.8.0 rejects `failed`. After another error, the lease ends at its time limit or with the session.
-      .catch(() => failed && this.#abandon(lease));
+      // After an error, the lease ends at its time limit or with the session.
+      .catch(() => {});
   }
 }

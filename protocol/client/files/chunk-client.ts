@@ -3,7 +3,7 @@
  * delivers in order, so large chunks in turn have their own connections, which open at the first such chunk.
  */
 
-import { ConcordError, type ErrorCode, isUnknownCommand } from '../../errors.js';
+import { ConcordError, type ErrorCode } from '../../errors.js';
 import { Backoff } from '../../platform/backoff.js';
 import type { Env, Random } from '../../platform/env.js';
 import type { TimerHeap } from '../../platform/timer-heap.js';
@@ -224,9 +224,9 @@ export class ChunkClient {
   }
 
   /**
-   * Has the nodes append bytes to a file. Returns null if a node would need the whole file for that, or runs an earlier
-   * release. Clients send appends to the coordination group's leader, so that they do not race. `least` is the newest
-   * version that the caller knows of.
+   * Has the nodes append bytes to a file. Returns null if a node would need the whole file for that. Clients send
+   * appends to the coordination group's leader, so that they do not race. `least` is the newest version that the caller
+   * knows of.
    * @throws ConcordError TOO_FEW_COPIES, NO_COPY, TOO_BIG
    */
   append(
@@ -275,13 +275,8 @@ export class ChunkClient {
       chooseNode,
       awaitsAllNodes,
     } as const;
-    try {
-      await this.#waitForLink(bytes, options.node || this.#mainLinks.leaderOf(COORDINATION_GROUP));
-      return (await this.withRetry(options, () => this.send(request, options))).value as StagedAppend | null;
-    } catch (error) {
-      if (isUnknownCommand(error)) return null;
-      throw error;
-    }
+    await this.#waitForLink(bytes, options.node || this.#mainLinks.leaderOf(COORDINATION_GROUP));
+    return (await this.withRetry(options, () => this.send(request, options))).value as StagedAppend | null;
   }
 
   /** The long timeout of a transfer is for slow disks. The caller's own timeout limits the wait for a leader. */

@@ -14,8 +14,8 @@ const RETENTION_RENEWAL_MS = 20 * 60_000;
 const PURGE_POLL_MS = 1000;
 const PURGE_POLL_TIMEOUT_MS = 10_000;
 
-/** The result of `chunks_have`. Nodes before 0.9.0 omit `purged_at`, and keep an upload's chunks during a purge. */
-type PresenceResult = readonly [time: number, flags: readonly boolean[], purged_at?: number];
+/** The result of `chunks_have`. */
+type PresenceResult = readonly [time: number, flags: readonly boolean[], purged_at: number];
 
 interface Probe {
   readonly hash: Buffer;
@@ -85,7 +85,7 @@ export class ChunkPresence {
     if (pending < majority) return;
     const hashes = probes.map(({ hash }) => hash);
     for (const node of nodes)
-      void this.#ask(node, hashes, PROBE_TIMEOUT_MS).then(([_time, flags = []] = [0, []]) => {
+      void this.#ask(node, hashes, PROBE_TIMEOUT_MS).then(([_time, flags] = [0, [], 0]) => {
         pending--;
         settle(flags);
       });
@@ -100,7 +100,7 @@ export class ChunkPresence {
   async #pollNode(node: string): Promise<void> {
     const result = await this.#ask(node, [], PURGE_POLL_TIMEOUT_MS);
     if (result === undefined || this.#renewingNodes.has(node)) return;
-    const [_time, _flags, purgedAt = 0] = result;
+    const [_time, _flags, purgedAt] = result;
     const at_ms = this.#timers.now();
     const due = [...this.#retentions].filter(({ renewals, started_ms }) => {
       const last = renewals.get(node) ?? { purgedAt: 0, at_ms: started_ms };

@@ -26,8 +26,6 @@ const RECHECK_MS = 500;
 const QUIET_BYTES_MAX = 512;
 /** How long after the channel has opened a request can wait for the link to its preferred node, plus two handshakes. */
 const OPENING_MS_MAX = 1000;
-/** Idle seconds before a link is dropped. Allows for slow networks. */
-const LINK_IDLE_CHECKS_MAX = 10;
 
 export interface ChunkOptions extends Pick<ResolvedOptions, 'timeout_ms' | 'signal' | 'node' | 'tracer'> {
   /** If true, no request is patient, and a request that times out is not repeated on another node. */
@@ -68,7 +66,7 @@ export class DataChannel {
   #isClosed = false;
 
   constructor(env: Env, settings: LinkPoolOptions & { readonly mainLinks: LinkPool }, nodes: readonly string[]) {
-    this.#queries = new Queries(env, { ...settings, idleChecks_max: LINK_IDLE_CHECKS_MAX });
+    this.#queries = new Queries(env, settings);
     this.#windows = { up: new TransferWindow(this.timers), down: new TransferWindow(this.timers) };
     const { timers, links } = this;
     const isOverdue = (link: Link, sent_ms: number) =>

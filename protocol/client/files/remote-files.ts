@@ -10,10 +10,8 @@ import {
   FILE_DATES,
   FILE_DESCRIPTION,
   FILE_DURABILITY_LEVELS,
-  FILE_EXPIRY,
   FILE_SERVICE,
   FIND_RESULT,
-  PURGE,
 } from '../../schema/services/files.js';
 import { onAbort } from '../session/abort.js';
 import {
@@ -97,7 +95,7 @@ export class RemoteFiles implements Files, ClientService {
       const { ifVersion, onProgress } = options;
       const nodes = this.#chunkClient;
       const checked = this.#checkPreconditions(write, options);
-      if (!this.#smallFiles.isSupported || mustStayUnread(source, ifVersion)) await checked;
+      if (mustStayUnread(source, ifVersion)) await checked;
       peeked = nodes.sources.peek(sourcePieces, totalBytes, write.callOptions.signal);
       // A failed check must not wait for a slow source.
       const { pieces, small } = await Promise.race([peeked, checked.then(() => peeked as Promise<PeekResult>)]);
@@ -236,7 +234,6 @@ export class RemoteFiles implements Files, ClientService {
     const options = checkOptions(FILE_OPTIONS.remove.check(rawOptions, surplus));
     this.#checkPathAndOptions(path, options);
     const purge = checkFlag('purge', options.purge);
-    if (purge) this.#connection.compatibility.checkOption(PURGE);
     const argument = operations['file.remove'].argument.toTuple({
       path,
       condition: toVersionCondition(options.ifVersion),
@@ -327,9 +324,7 @@ export class RemoteFiles implements Files, ClientService {
 
   #checkExpiry(expire_ms: number | null | undefined): number | null {
     if (expire_ms === undefined || expire_ms === null) return null;
-    const checked = checkLifetime('expire_ms', expire_ms);
-    this.#connection.compatibility.checkOption(FILE_EXPIRY);
-    return checked;
+    return checkLifetime('expire_ms', expire_ms);
   }
 
   #runCommand<N extends 'file.remove' | 'file.move' | 'file.revert'>(

@@ -1,6 +1,6 @@
 /**
  * Transfers a small file's contents in one request. If a node rejects that request, the caller takes the general path,
- * which also waits for missing copies and supports the nodes of earlier releases.
+ * which also waits for missing copies.
  */
 import { ConcordError, type ErrorCode } from '../../errors.js';
 import { COORDINATION_GROUP } from '../../schema/routing.js';
@@ -99,7 +99,7 @@ export class SmallFiles {
   /** Returns undefined if a plain lookup is the better choice. */
   #read(path: string, version: number, options: ResolvedOptions): Promise<CallResponse> | undefined {
     const isConnected = this.#hasFileLink(options.node);
-    if (!this.isSupported || !(isConnected || this.#fitsMainLinks(MAIN_LINK_READ_BYTES_MAX))) return undefined;
+    if (!(isConnected || this.#fitsMainLinks(MAIN_LINK_READ_BYTES_MAX))) return undefined;
     const bytes_max = isConnected ? SMALL_BYTES_MAX : MAIN_LINK_READ_BYTES_MAX;
     const body = encodeRequestBody('file.read', 'read', [path, version, bytes_max]);
     const { number: operation } = operations['file.read'];
@@ -131,7 +131,6 @@ export class SmallFiles {
     checked: Promise<FileWrite>,
     ifVersion: number | undefined,
   ): Promise<StoredFile | null> {
-    if (!this.isSupported) return null;
     // The commit needs a session, which can open while the nodes store the data.
     this.#connection.session.ensureOpen(write.callOptions.tracer);
     const root = hashChunk(data);
@@ -150,7 +149,7 @@ export class SmallFiles {
   /** Returns the options for the general path, after a `put` that began at `started_ms` has returned null. */
   remainingOptions({ callOptions }: FileWrite, started_ms: number): FileWrite['callOptions'] {
     const remaining_ms = Math.ceil(callOptions.timeout_ms - this.#chunkClient().idleTimeSince(started_ms));
-    return { ...callOptions, timeout_ms: Math.max(1, remaining_ms), isStrict: this.isSupported };
+    return { ...callOptions, timeout_ms: Math.max(1, remaining_ms), isStrict: true };
   }
 
   #stageFile({ path, copies, callOptions }: FileWrite, data: Buffer, root: Buffer): Promise<FileCopies | undefined> {
@@ -178,7 +177,6 @@ export class SmallFiles {
     data: Buffer,
   ): Promise<StagedAppend | null | undefined> {
     const { links, session } = this.#connection;
-    if (!this.isSupported) return undefined;
     session.ensureOpen(callOptions.tracer);
     const node = callOptions.node || links.leaderOf(COORDINATION_GROUP);
     if (this.#hasFileLink(node) || !this.#fitsMainLinks(data.length)) return undefined;
@@ -224,11 +222,6 @@ export class SmallFiles {
     } finally {
       this.#mainLinkBytes -= bytes;
     }
-  }
-
-  /** False during an upgrade from an earlier release, in which many attempts would fail. */
-  get isSupported(): boolean {
-    return this.#connection.links.all.every((link) => !link.isUp || link.hasFeature('small_files'));
   }
 
   /** True if a link for file data is up: to `node`, or to any node if that is empty. */

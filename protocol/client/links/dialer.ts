@@ -47,7 +47,7 @@ export interface DialOwner {
   listRelays(node: string): readonly string[];
   /** True if another link of the same client reaches the node only through a relay. */
   isRelayedElsewhere(node: string): boolean;
-  /** Returns `up` if any connected node reaches the member, and undefined if none reports on it, as up to 0.8.0. */
+  /** Returns `up` if any connected node reaches the member, and undefined if none reports on it. */
   reportedStateOf(node: string): 'up' | 'down' | undefined;
   needFor(node: string): MemberNeed;
   /** True if the address is a member's own. Any other address can be a load balancer's, and lead to any node. */

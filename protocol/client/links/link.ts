@@ -6,7 +6,7 @@ import type { Env } from '../../platform/env.js';
 import { CallbackTimer, type TimerHeap } from '../../platform/timer-heap.js';
 import type { BudgetVisitor } from '../../util/budget-visitor.js';
 import { type CloseReason, type Connection, type ConnectionHandlers, dial } from '../../wire/connection.js';
-import { FEATURE_RESERVE, type MessageOf, type WireMessage } from '../../wire/messages.js';
+import type { MessageOf, WireMessage } from '../../wire/messages.js';
 import { Dialer, type DialOwner, type DialRoute } from './dialer.js';
 import { DirectPathMonitor } from './direct-path-monitor.js';
 import { type PathTest, PathTester, PONG_TIMEOUT_MS_MIN } from './path-tester.js';
@@ -17,45 +17,16 @@ import { SilenceDetector } from './silence-detector.js';
 /** During an election, the only node that still reports a leader can be the leader that has failed. */
 const ELECTION_GRACE_MS = 1000;
 const IDLE_CHECK_INTERVAL_MS = 1000;
-/** By default, a connection is dropped after this many checks in a row find it idle. A ping follows the first. */
+/** A connection is dropped after this many checks in a row find it idle. A ping follows the first. */
 const IDLE_CHECKS_MAX = 3;
-const SLOW_LINK_IDLE_FACTOR = 3;
+const SLOW_LINK_IDLE_CHECKS_MAX = 10;
 /** If an idle check runs this late, this process was paused, so the silence does not count against the node. */
 const PAUSE_THRESHOLD_MS = 500;
-/** From this log entry version on, a node reports that it receives a large frame even while it pushes messages. */
-const FRAME_PONGS_SINCE = 9;
 /** After a stall, a link to a living node is up again within this time, directly or through a relay. */
 const REROUTE_MS = 1000;
 
 /** Above this many unsent bytes, new requests wait, because a node disconnects a client that buffers too much. */
 const SEND_BUFFER_BYTES_MAX = LIMITS.outgoing_bytes_pause;
-
-type NodeFeature =
-  | 'life'
-  | 'appends'
-  | 'batches'
-  | 'order'
-  | 'quorum'
-  | 'receipts'
-  | 'small_files'
-  | 'subscriptions'
-  | 'waits';
-
-/** Requests that earlier releases do not support, and the feature that a node must list in its welcome for each. */
-const FEATURE_BY_REQUEST_KIND: { readonly [K in WireMessage['kind']]?: NodeFeature } = {
-  cache_read: 'life',
-  cache_write: 'life',
-  chunks_have: 'life',
-  chunk_write: 'life',
-  chunk_read: 'life',
-  chunks_spread: 'life',
-  file_append: 'appends',
-  chunk_grow: 'appends',
-  chunk_piece: 'appends',
-  file_stage: 'small_files',
-  subscription_open: 'subscriptions',
-  subscription_close: 'subscriptions',
-};
 
 export type NodeResponse = MessageOf<'reply'> | MessageOf<'failure'> | MessageOf<'pending'> | MessageOf<'answer'>;
 
@@ -111,13 +82,12 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   incarnation = '';
   /** True if the node's handshake response is out of date. The link reconnects once no request is in flight. */
   isHandshakeStale = false;
-  /** The instance ID of the node's process, from the last welcome, or '' if the node sent none. */
+  /** The instance ID of the node's process, from the last welcome. */
   instanceId = '';
   /** True if the node has reported that it is shutting down, so new requests may be lost with the connection. */
   isStopping = false;
   /** The newest log entry version that the node supports, from the last welcome. */
   entryVersion = 0;
-  #features: readonly string[] = [];
   readonly #timers: TimerHeap;
   readonly #owner: LinkOwner;
   readonly #dialer: Dialer;
@@ -144,21 +114,18 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   /** Bytes received as of the last idle check. Part of a long message also shows that the node is alive. */
   #receivedBytes = 0;
   #idleChecks = 0;
-  readonly #idleChecks_max: number;
 
-  /** A connection to a node of release 0.2.0 is dropped after `idleChecks_max` checks in a row find it idle. */
   constructor(
     env: Env,
     timers: TimerHeap,
     owner: LinkOwner,
     address: string,
-    options: { node: string; isSeed: boolean; idleChecks_max?: number | undefined },
+    options: { node: string; isSeed: boolean },
   ) {
     this.#timers = timers;
     this.#owner = owner;
     this.node = options.node;
     this.isSeed = options.isSeed;
-    this.#idleChecks_max = options.idleChecks_max ?? IDLE_CHECKS_MAX;
     this.#dialer = new Dialer(env, timers, owner, this, address);
     this.#directPath = new DirectPathMonitor(env, timers, {
       dial: (handlers) => dial(env, this.address, owner.buildHello(''), handlers),
@@ -388,28 +355,9 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.#lacksCoordinator = leader === '';
   }
 
-  hasFeature(name: NodeFeature): boolean {
-    return this.#features.some((feature) => feature.startsWith(`${name}:`));
-  }
-
   /** Queues a message for the next flush. Does nothing if the link is not up. `bytes` is as passed to `admit`. */
   send(message: WireMessage, bytes = 0): void {
-    const feature = FEATURE_BY_REQUEST_KIND[message.kind];
-    const isSupported = feature === undefined || this.hasFeature(feature);
-    if ('correlation' in message && !isSupported) this.#failUnsupported(message);
-    else if (this.#connection?.send(message) && 'correlation' in message)
-      this.#gate?.onSent(message.correlation, bytes);
-  }
-
-  /** Fails a request locally, because a node that does not support it would close the whole connection. */
-  #failUnsupported({ correlation }: { readonly correlation: number }): void {
-    const message = `node ${this.node} runs an older release that does not support this request; upgrade the node`;
-    this.#timers.defer(() =>
-      this.#take(correlation)?.onResponse(
-        { kind: 'failure', correlation, code: 'UNKNOWN_COMMAND', message, definite: true, details: {} },
-        this,
-      ),
-    );
+    if (this.#connection?.send(message) && 'correlation' in message) this.#gate?.onSent(message.correlation, bytes);
   }
 
   flush(): void {
@@ -472,10 +420,8 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.incarnation = welcome.incarnation;
     this.isHandshakeStale = false;
     this.node = welcome.id;
-    this.#features = welcome.features;
     this.entryVersion = entryVersionOf(welcome);
-    const share = welcome.features.includes(FEATURE_RESERVE) ? LIMITS.share_bytes_min : Number.POSITIVE_INFINITY;
-    this.#gate = new RequestGate(this.#gateHost, share);
+    this.#gate = new RequestGate(this.#gateHost, LIMITS.share_bytes_min);
     this.#pathTester = new PathTester(this.#timers, connection, handshake_ms, {
       send: (message) => this.send(message),
       onPassed: (test) => this.#onPathTestPassed(test),
@@ -588,7 +534,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.#hasNewMessage = false;
     this.#hasNewResponse = false;
     this.#receivedBytes = receivedBytes;
-    if (this.#idleChecks >= this.#idleCheckLimit()) {
+    if (this.#idleChecks >= (this.isSlow ? SLOW_LINK_IDLE_CHECKS_MAX : IDLE_CHECKS_MAX)) {
       this.#leavePath(`the node was unresponsive for ${(this.#idleChecks * IDLE_CHECK_INTERVAL_MS) / 1000} s`);
       return;
     }
@@ -602,14 +548,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
    */
   #hasOnlyPushes(newBytes: number): boolean {
     if (this.#hasNewResponse || !this.#hasNewMessage || this.isSlow || newBytes > LIMITS.light_bytes_max) return false;
-    if (this.entryVersion < FRAME_PONGS_SINCE) return false;
     return this.#isProbing || !this.#requests.every((request) => request.onPage !== undefined);
-  }
-
-  /** `idleChecks_max` applies only to older nodes, which do not acknowledge received bytes during a slow upload. */
-  #idleCheckLimit(): number {
-    if (this.isSlow) return Math.max(this.#idleChecks_max, SLOW_LINK_IDLE_FACTOR * IDLE_CHECKS_MAX);
-    return this.hasFeature('receipts') ? IDLE_CHECKS_MAX : this.#idleChecks_max;
   }
 }
 

@@ -63,7 +63,6 @@ export interface SendBlocker {
 export interface LinkPoolOptions {
   readonly cluster: string;
   readonly clientId: string;
-  readonly idleChecks_max?: number;
   /** For the links of a near cache or of file transfers: the same client's main links, which take the same paths. */
   readonly mainLinks?: LinkPool | undefined;
 }
@@ -81,14 +80,13 @@ export class LinkPool implements LinkOwner {
   /** The configured cluster name, or else the name from the first welcome. A client never connects to two clusters. */
   #cluster: string;
   readonly #clientId: string;
-  readonly #idleChecks_max: number | undefined;
   readonly #mainLinks: LinkPool | undefined;
   /** All pools of this client, which share this list and what they learn about paths. */
   readonly #clientPools: LinkPool[];
   readonly #leaders = new LeaderTable();
   /** Each node's latest report of the leaders. A node sends another one only if the leaders change. */
   readonly #reportByLink = new WeakMap<Link, MessageOf<'leaders'>['groups']>();
-  /** The members that each connected node reports as down. A node up to release 0.8.0 has no entry. */
+  /** The members that each connected node reports as down. */
   readonly #downMembersByLink = new Map<Link, readonly string[]>();
   /** Why the node that claims to lead a Raft group last refused to serve it, as a stopped replica does. */
   readonly #refusalByGroup = new Map<
@@ -116,7 +114,6 @@ export class LinkPool implements LinkOwner {
     this.#timers = timers;
     this.#cluster = options.cluster;
     this.#clientId = options.clientId;
-    this.#idleChecks_max = options.idleChecks_max;
     this.#mainLinks = options.mainLinks;
     this.#clientPools = options.mainLinks === undefined ? [] : options.mainLinks.#clientPools;
     this.#clientPools.push(this);
@@ -700,7 +697,7 @@ export class LinkPool implements LinkOwner {
 
   #addLink(address: string, options: { node: string; isSeed: boolean }): void {
     if (this.#isClosed || this.#links.length >= LINKS_MAX) return;
-    const link = new Link(this.#env, this.#timers, this, address, { ...options, idleChecks_max: this.#idleChecks_max });
+    const link = new Link(this.#env, this.#timers, this, address, options);
     this.#links.push(link);
     link.connect();
   }

@@ -3,14 +3,7 @@
  * the group's voters and for the node's contacts, so that a call can name the cause at the moment when it fails.
  */
 import { CallbackTimer, type TimerHeap, UNSET_SLOT } from '../../platform/timer-heap.js';
-import type { NodeState } from '../../schema/node-state.js';
-import {
-  decodeQuorumReport,
-  findQuorumLoss,
-  type QuorumLoss,
-  type QuorumReport,
-  toQuorumReport,
-} from '../../schema/quorum.js';
+import { decodeQuorumReport, findQuorumLoss, type QuorumLoss, type QuorumReport } from '../../schema/quorum.js';
 import { allGroupNames } from '../../schema/routing.js';
 import type { Link, NodeResponse, PushMessage } from './link.js';
 import type { LinkPool, LinksWatcher } from './links.js';
@@ -19,8 +12,6 @@ import type { LinkPool, LinksWatcher } from './links.js';
 const ROUND_INTERVAL_MS_MIN = 250;
 const ROUND_INTERVAL_MS_MAX = 5000;
 const ROUND_INTERVAL_GROWTH = 1.3;
-/** Releases up to 0.7.0 offer only their whole status, which costs them milliseconds. */
-const ROUNDS_PER_STATUS = 3;
 
 export class QuorumMonitor implements LinksWatcher {
   readonly #links: LinkPool;
@@ -29,11 +20,8 @@ export class QuorumMonitor implements LinksWatcher {
   readonly #reportByNode = new Map<string, QuorumReport>();
   readonly #awaitedLinks = new Set<Link>();
   #interval_ms = ROUND_INTERVAL_MS_MIN;
-  #roundCount = 0;
   /** When the last round was sent, or else when a leader was first missed. Undefined while no leader is missing. */
   #lastRound_ms: number | undefined;
-  /** A node writes each forbidden request to its audit log, so the client does not repeat one. */
-  #isStatusForbidden = false;
 
   constructor(links: LinkPool, timers: TimerHeap) {
     this.#links = links;
@@ -89,7 +77,6 @@ export class QuorumMonitor implements LinksWatcher {
     const groups = allGroupNames(links.shards).filter((group) => !links.hasClaimant(group) && isSuspect(group));
     if (groups.length === 0) {
       this.#reportByNode.clear();
-      this.#roundCount = 0;
       this.#lastRound_ms = undefined;
       return;
     }
@@ -101,12 +88,7 @@ export class QuorumMonitor implements LinksWatcher {
       return;
     }
     this.#lastRound_ms = now_ms;
-    const isStatusDue = ++this.#roundCount % ROUNDS_PER_STATUS === 0 && !this.#isStatusForbidden;
-    for (const link of links.all) {
-      if (!link.isUp || this.#awaitedLinks.has(link)) continue;
-      if (link.hasFeature('quorum')) this.#request(link, 'quorum', { groups }, decodeQuorumReport);
-      else if (isStatusDue) this.#request(link, 'status', {}, (state) => toQuorumReport(state as NodeState));
-    }
+    for (const link of links.all) if (link.isUp && !this.#awaitedLinks.has(link)) this.#request(link, groups);
     this.#timers.set(this.#timer, this.#interval_ms);
     this.#interval_ms = Math.min(this.#interval_ms * ROUND_INTERVAL_GROWTH, ROUND_INTERVAL_MS_MAX);
   }
@@ -118,19 +100,18 @@ export class QuorumMonitor implements LinksWatcher {
     return links.missingCount <= 1 && replicas.length >= 2 && this.findLoss(group) === undefined;
   }
 
-  #request(link: Link, word: string, argument: object, decode: (value: unknown) => QuorumReport): void {
+  #request(link: Link, groups: readonly string[]): void {
     const onResponse = (response: NodeResponse) => {
       this.#awaitedLinks.delete(link);
       this.#reportByNode.delete(link.node);
-      this.#isStatusForbidden ||= response.kind === 'failure' && response.code === 'FORBIDDEN';
       try {
-        if (response.kind === 'answer') this.#reportByNode.set(link.node, decode(response.value));
+        if (response.kind === 'answer') this.#reportByNode.set(link.node, decodeQuorumReport(response.value));
       } catch {
         // A malformed report is no evidence, and no caller is waiting for it.
       }
     };
     this.#awaitedLinks.add(link);
     const correlation = link.register({ onResponse, onLost: () => this.#awaitedLinks.delete(link) });
-    link.send({ kind: 'admin', correlation, deadline_ms: ROUND_INTERVAL_MS_MAX, word, argument });
+    link.send({ kind: 'admin', correlation, deadline_ms: ROUND_INTERVAL_MS_MAX, word: 'quorum', argument: { groups } });
   }
 }

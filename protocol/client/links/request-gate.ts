@@ -51,7 +51,6 @@ export class RequestGate {
   /** The waiter that is being woken. It can send one request. */
   #turn: (() => void) | undefined;
 
-  /** `share` is Infinity for a node that takes no reservations. */
   constructor(host: GateHost, share: number) {
     this.#host = host;
     this.#share = share;

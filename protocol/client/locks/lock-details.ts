@@ -1,15 +1,11 @@
 /** Reads the holders and waiters of a lock, with the host and the process ID of each. */
 
-import { ConcordError, isUnknownCommand } from '../../errors.js';
 import type { ArgumentOf, ResultOf } from '../../schema/operations.js';
 import { SESSION_PROCESS } from '../../schema/services/sessions.js';
 import type { CallResponse } from '../session/types.js';
 
 /** Sends one read to the coordination group. */
-export type LockReader = (
-  name: 'lock.describe' | 'lock.find',
-  argument: ArgumentOf<'lock.find'>,
-) => Promise<CallResponse>;
+export type LockReader = (name: 'lock.describe', argument: ArgumentOf<'lock.describe'>) => Promise<CallResponse>;
 
 export type LockDetails = ReturnType<typeof decodeLock>;
 
@@ -22,8 +18,8 @@ export async function readLock(
   if (value === null) return { receipt, value };
   const { holders, queue } = value;
   for (let page = value; holders.length < page.holderCount || queue.length < page.waiterCount; ) {
-    const next = await tryNextPage(readLockPage(read, [lock, holders.length, queue.length]));
-    if (next?.value == null) break;
+    const next = await readLockPage(read, [lock, holders.length, queue.length]);
+    if (next.value === null) break;
     page = next.value;
     if (page.holders.length + page.queue.length === 0) break;
     receipt = next.receipt;
@@ -33,16 +29,9 @@ export async function readLock(
   return { receipt, value };
 }
 
-/** Reads one page of a lock's holders and waiters. Release 0.8.0 reports no processes. */
-export async function readLockPage(read: LockReader, argument: ArgumentOf<'lock.find'>) {
-  let receipt: CallResponse;
-  try {
-    receipt = await read('lock.describe', argument);
-  } catch (error) {
-    if (!mayBeUnknownRead(error)) throw error;
-    receipt = await read('lock.find', argument);
-    return { receipt, value: receipt.value === null ? null : decodeLock(receipt) };
-  }
+/** Reads one page of a lock's holders and waiters. */
+export async function readLockPage(read: LockReader, argument: ArgumentOf<'lock.describe'>) {
+  const receipt = await read('lock.describe', argument);
   const [value, processes] = receipt.value as ResultOf<'lock.describe'>;
   return { receipt, value: value && decodeLock({ value }, processes) };
 }
@@ -68,19 +57,4 @@ type ProcessRows = ResultOf<'lock.describe'>[1];
 export function decodeProcesses(rows: ProcessRows): (session: number) => { host: string | null; pid: number | null } {
   const bySession = new Map(rows.map(SESSION_PROCESS.toFields).map((process) => [process.session, process]));
   return (session) => ({ host: bySession.get(session)?.host || null, pid: bySession.get(session)?.pid || null });
-}
-
-/** A node demands the permission `operate` for an operation that it does not know, so FORBIDDEN can mean either. */
-export function mayBeUnknownRead(error: unknown): boolean {
-  return isUnknownCommand(error) || (error instanceof ConcordError && error.code === 'FORBIDDEN');
-}
-
-/** Returns null if a node of an earlier release rejects paging. Its first page is then the whole result. */
-export async function tryNextPage<T>(request: Promise<T>): Promise<T | null> {
-  try {
-    return await request;
-  } catch (error) {
-    if (error instanceof ConcordError && error.code === 'INVALID') return null;
-    throw error;
-  }
 }

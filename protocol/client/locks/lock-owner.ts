@@ -13,7 +13,6 @@ import {
   type LockMode,
   type LockModeWord,
   lockModeName,
-  MIN_HOLD,
   RELEASE_PARAMS,
 } from '../../schema/services/locks.js';
 import {
@@ -105,8 +104,7 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     const hold_ms = checkLifetime('hold_ms', options.hold_ms ?? Number.POSITIVE_INFINITY, DURATION_MS_MAX);
     const delay_ms = checkDuration('delay_ms', options.delay_ms, DURATION_MS_MAX);
     const min_hold_ms = checkDuration('min_hold_ms', options.min_hold_ms, DURATION_MS_MAX);
-    const { timers, compatibility } = this.#sessionHolds.connection;
-    if (min_hold_ms > 0) compatibility.checkOption(MIN_HOLD);
+    const { timers } = this.#sessionHolds.connection;
     const { owner } = this;
     const note = checkNote(options.note ?? '');
     if (this.#sessionHolds.keptHandles.size > 0) this.#releaseKept(locks.map(([name]) => name));
@@ -366,7 +364,7 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     void this.#sessionHolds.sendInBackground('lock.release', this.#releaseArgument(name, token));
   }
 
-  /** Drops the minimum hold too, because the task that it stands for has not run. Older nodes reject that flag. */
+  /** Drops the minimum hold too, because the task that it stands for has not run. */
   #releaseUnused(grant: LockGrant, terms: HoldTerms | undefined): void {
     const unused = terms !== undefined && terms.min_hold_ms > 0;
     void this.#sessionHolds.sendInBackground(

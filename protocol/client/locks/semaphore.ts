@@ -1,7 +1,7 @@
 /** Implements `Semaphore` and `Permits`: acquires a number of permits atomically, and releases them together. */
 
 import type { ResultOf } from '../../schema/operations.js';
-import { ACQUIRE_PERMITS_PARAMS, REQUEST_LIMIT } from '../../schema/services/semaphores.js';
+import { ACQUIRE_PERMITS_PARAMS } from '../../schema/services/semaphores.js';
 import {
   checkInteger,
   checkName,
@@ -48,7 +48,6 @@ export function createSemaphore(
         throwInvalid(`the number of permits must be an integer from 1 to ${PERMITS_MAX}, got ${describeValue(count)}`);
       const wait_ms = checkWaitMs(options.wait_ms, WAIT_MS);
       const limit = options.limit == null ? 0 : checkInteger('`limit`', options.limit, 1, PERMITS_MAX);
-      if (limit > 0) connection.compatibility.checkOption(REQUEST_LIMIT);
       const handle = new PermitsHandle(name, permits, nextOwnerId(), sessionHolds, permitsByOwner);
       const argument = ACQUIRE_PERMITS_PARAMS.toTuple({ owner: handle.owner, name, permits, wait_ms, limit });
       return await sessionHolds.acquire('sem.acquire', argument, options, wait_ms, {

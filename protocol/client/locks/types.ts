@@ -21,7 +21,7 @@ export interface AcquireOptions extends CallOptions, LongRunningOptions {
   readonly hold_ms?: number;
   /**
    * The minimum hold time, in milliseconds. The lock stays unavailable for this long after its grant, even if it is
-   * released or its session ends earlier. Nodes up to 0.8.0 fail with UNKNOWN_COMMAND. Default: 0.
+   * released or its session ends earlier. Default: 0.
    */
   readonly min_hold_ms?: number;
   /**
@@ -147,9 +147,9 @@ export interface NamedLock {
 export interface LockHolder {
   /** The `clientId` of the holder's client. `lease` for an HTTP lease. */
   readonly clientId: string;
-  /** The host name that the holder reports. Null for a lease, and if the holder or a node runs 0.8.0 or older. */
+  /** The host name that the holder reports. Null for a lease, and if the holder reports none. */
   readonly host: string | null;
-  /** The process id that the holder reports. Null for a lease, and if the holder or a node runs 0.8.0 or older. */
+  /** The process id that the holder reports. Null for a lease, and if the holder reports none. */
   readonly pid: number | null;
   /** The id of the holder's session, or 0 for a lease. */
   readonly session: number;

@@ -16,7 +16,6 @@ import { type KeysOf, valueOrOmit } from '../session/option-names.js';
 import { createEncoder } from '../session/params.js';
 import { checkJobKey } from './arguments.js';
 import { encodeHeaders } from './job-headers.js';
-import { resolvePerJob } from './per-job-functions.js';
 import { encodeSetting } from './setting-values.js';
 import type { JobOptions, ProduceResult } from './types.js';
 
@@ -85,13 +84,13 @@ function createOptionEncoder(
   return declared.shape?.kind === 'text' ? (value) => checkName(`\`${key}\``, value) : createEncoder(key, declared);
 }
 
-/** Returns the options of one job of `produceMany()`, in which each option can be a function of the job's body. */
+/** Returns the options of one job of `produceMany()`, in which each option can be a function of its body and index. */
 export function resolveJobOptions(options: object, body: unknown, index: number): SingleJobOptions {
   const resolved: Record<string, unknown> = {};
   for (const name in JOB_OPTION_KEYS) {
     const value = (options as Record<string, unknown>)[name];
     if (value === undefined) continue;
-    resolved[name] = resolvePerJob(value, body, index);
+    resolved[name] = typeof value === 'function' ? value(body, index) : value;
     if (name === 'dedup' && (resolved[name] ?? null) === null)
       throwInvalid(`\`dedup\` returned ${resolved[name]} for job ${index}: return a deduplication id, or '' for none`);
   }

@@ -1,6 +1,6 @@
 /** Creates the spans of the OpenTelemetry messaging conventions, and passes the trace context in job headers. */
 
-import { ConcordError, isUnknownCommand } from '../../errors.js';
+import { ConcordError } from '../../errors.js';
 import { findHeaderProblem, type Header } from '../../schema/services/queues/job-headers.js';
 import { ADDRESSED_JOB, type AddressedJob } from '../../schema/services/queues/jobs.js';
 import { describeThrown } from '../../util/thrown-value.js';
@@ -58,9 +58,8 @@ export function traceSend<T, O extends CallOptions | undefined>(
   const context = Object.entries(carrier);
   return endAfter(span, async () => {
     const traced = jobs.map((job, i) => (links[i]?.length === 0 ? withHeaders(job, context) : job));
-    const { compatibility } = connection;
-    const remainingOptions = compatibility.startDeadline(options);
-    const result = await (traced.every((job, i) => job === jobs[i]) || compatibility.hasNodeBefore030
+    const remainingOptions = connection.compatibility.startDeadline(options);
+    const result = await (traced.every((job, i) => job === jobs[i])
       ? send(jobs, options)
       : send(traced, options).catch((error: unknown) =>
           isCausedByHeaders(error) ? send(jobs, remainingOptions()) : Promise.reject(error),
@@ -73,7 +72,7 @@ export function traceSend<T, O extends CallOptions | undefined>(
 
 /** True for a definite error that the jobs may not get without a trace context. Tracing must not make a call fail. */
 function isCausedByHeaders(error: unknown): boolean {
-  return isUnknownCommand(error) || (error instanceof ConcordError && error.definite && error.code === 'TOO_BIG');
+  return error instanceof ConcordError && error.definite && error.code === 'TOO_BIG';
 }
 
 /** Adds each header of a trace context that the job does not have, as far as the limits allow. */

@@ -1,4 +1,4 @@
-/** Sends new jobs to one queue. Jobs that need nothing newer use the commands that release 0.2.0 also supports. */
+/** Sends new jobs to one queue. Jobs with only the common options use commands with positional arguments. */
 
 import type { ArgumentOf } from '../../schema/operations.js';
 import type { RequestDestination } from '../../schema/routing.js';

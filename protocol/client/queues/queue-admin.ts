@@ -151,13 +151,11 @@ export class RemoteQueueAdmin<Job> extends RemoteJobAdmin<Job> implements QueueA
         return this.#request('queue.empty', [cursor], options);
       });
     let jobs = await empty();
-    // Between two pages, recurring jobs and follow-ups can add jobs, which the first pass skips. The fallback for
-    // older nodes already repeats until the queue is empty.
-    if (pageCount > 1 && !this.#compatibility.isRejected('queue.empty') && !this.#compatibility.hasNodeBefore030)
-      jobs += await empty();
+    // Between two pages, recurring jobs and follow-ups can add jobs, which the first pass skips.
+    if (pageCount > 1) jobs += await empty();
     // Setting the deduplication window to 0 discards the stored deduplication IDs. Resuming ends timed pauses.
     const current = await this.settings({ dedup_window_ms: 0, paused: false }, options);
-    // Reset only changed settings: older nodes reject an unknown setting, even with its default value.
+    // Reset only changed settings: nodes of the previous release reject a new setting, even with its default value.
     const custom = SETTING_ENTRIES.filter(([name]) => current[name] !== QUEUE_DEFAULTS[name]);
     await this.settings(Object.fromEntries(custom.map(([name]) => [name, QUEUE_DEFAULTS[name]])), options);
     return { jobs, schedules };

@@ -1,4 +1,4 @@
-/** Knows which operations the cluster supports, and uses `FALLBACKS` for the others, as during a rolling upgrade. */
+/** Sends operations, and uses `FALLBACKS` for those that a cluster of the previous release rejects. */
 import { ConcordError, isUnknownCommand } from '../../errors.js';
 import type { TimerHeap } from '../../platform/timer-heap.js';
 import { type ArgumentOf, OPERATIONS, type OperationName, type ResultOf } from '../../schema/operations.js';
@@ -10,11 +10,6 @@ import { fullResponse, responseValue } from './calls/results.js';
 import type { Downloads } from './chunked/downloads.js';
 import { FALLBACKS, type Fallback } from './fallbacks.js';
 import type { CallOptions, CallResponse } from './types.js';
-
-/** A rejected operation is tried again after this time, because the nodes may have been upgraded. */
-const REJECTION_TTL_MS = 10_000;
-/** The log entry version of release 0.3.0, whose nodes are the first with the handshake feature `subscriptions`. */
-const SUBSCRIPTIONS_VERSION = 4;
 
 type Send = <T, N extends OperationName>(
   destination: RequestDestination,
@@ -37,9 +32,6 @@ interface Transport {
 
 export class Compatibility {
   readonly #transport: Transport;
-  /** The monotonic time until which each rejected operation counts as unsupported. */
-  readonly #rejectedUntil_ms = new Map<OperationName, number>();
-  #hasExecutedBatch = false;
 
   constructor(transport: Transport) {
     this.#transport = transport;
@@ -47,11 +39,6 @@ export class Compatibility {
 
   get downloads(): Downloads {
     return this.#transport.downloads;
-  }
-
-  /** True if a connected node runs a release before 0.3.0. An upgrade reconnects the node, so this is never stale. */
-  get hasNodeBefore030(): boolean {
-    return this.#transport.links.all.some((link) => link.isUp && !link.hasFeature('subscriptions'));
   }
 
   /** Returns a connected node that does not support a log entry version. */
@@ -67,37 +54,6 @@ export class Compatibility {
     throw new ConcordError('UNKNOWN_COMMAND', message);
   }
 
-  /**
-   * True if batches are worth a trial. The handshake feature `batches` means that a node knew that all members support
-   * them. Its absence proves nothing, because it lasts as long as the connection, even after a join or an upgrade.
-   */
-  get mayBatch(): boolean {
-    const { all } = this.#transport.links;
-    if (all.some((link) => link.hasFeature('batches'))) return true;
-    return all.some((link) => link.isUp) && !this.hasNodeBefore030;
-  }
-
-  /** True if a batch has been executed, or if `every` node or `some` connected node has reported `batches`. */
-  isBatchingConfirmed(by: 'every' | 'some'): boolean {
-    if (this.#hasExecutedBatch) return true;
-    return this.#transport.links.all[by]((link) => (by === 'every' || link.isUp) && link.hasFeature('batches'));
-  }
-
-  onBatchExecuted(): void {
-    this.#hasExecutedBatch = true;
-  }
-
-  /** True if the cluster has recently rejected the operation as unknown. */
-  isRejected(name: OperationName): boolean {
-    const until_ms = this.#rejectedUntil_ms.get(name);
-    return until_ms !== undefined && this.#transport.timers.now() < until_ms;
-  }
-
-  onRejected(name: OperationName): void {
-    this.#rejectedUntil_ms.set(name, this.#transport.timers.now() + REJECTION_TTL_MS);
-    if (name === 'queue.batch') this.#hasExecutedBatch = false;
-  }
-
   /** Like `call`, and resolves with the operation's result. */
   request<N extends OperationName>(
     destination: RequestDestination,
@@ -111,19 +67,13 @@ export class Compatibility {
 
   /** Runs a command or a read, or its fallback if the cluster does not support it. */
   readonly call: Send = (destination, name, argument, options, toResult, policy) => {
-    const { kind, since, keepsFallback } = OPERATIONS[name];
+    const { kind } = OPERATIONS[name];
     const send = () =>
       this.#transport[kind === 'read' ? 'readAt' : 'runAt'](destination, name, argument, options, toResult, policy);
     if (FALLBACKS[name] === undefined) return send();
-    // A command needs the support of all members, and a read only that of the node that serves it.
-    const isUnsupported = kind === 'command' && since >= SUBSCRIPTIONS_VERSION && this.hasNodeBefore030;
-    if (isUnsupported || (keepsFallback && this.isRejected(name)))
-      return this.translate(destination, name, argument, options, toResult, policy);
     const remainingOptions = this.startDeadline(options);
     return send().catch((error: unknown) => {
       if (!isUnknownCommand(error)) throw error;
-      // The deletion of a queue asks whether its fallback has run.
-      if (keepsFallback || name === 'queue.empty') this.onRejected(name);
       return this.translate(destination, name, argument, remainingOptions(), toResult, policy);
     });
   };
@@ -133,11 +83,9 @@ export class Compatibility {
     const remainingOptions = this.startDeadline(options);
     let last: CallResponse = { value: null, node: '', group: destination.group, term: 0, index: 0, ms: 0 };
     const value = await (FALLBACKS[name] as Fallback<typeof name>)(argument, {
-      name: destination.name,
-      mayHaveFlows: !this.hasNodeBefore030,
-      send: async (olderName, olderArgument) => {
-        const target = OPERATIONS[olderName].nameRule === undefined ? { ...destination, name: '' } : destination;
-        last = await this.call(target, olderName, olderArgument, remainingOptions(), fullResponse, policy);
+      send: async (olderName, olderArgument, fence) => {
+        const left = fence === undefined ? remainingOptions() : { ...remainingOptions(), fence };
+        last = await this.call(destination, olderName, olderArgument, left, fullResponse, policy);
         return last.value as ResultOf<typeof olderName>;
       },
     });

@@ -286,7 +286,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   lane(group: string): Lane {
     let lane = this.#laneByGroup.get(group);
     if (lane === undefined) {
-      lane = new Lane(group, this.session, this.iterationEnd, this.compatibility);
+      lane = new Lane(group, this.session, this.iterationEnd);
       this.#laneByGroup.set(group, lane);
       if (this.session.isOpen) lane.beginSession(this.session.info.id);
     }

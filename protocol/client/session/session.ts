@@ -10,7 +10,8 @@ import type { ProcessIdentity, Timer } from '../../platform/env.js';
 import { CallbackTimer, type TimerHeap } from '../../platform/timer-heap.js';
 import { OPERATIONS } from '../../schema/operations.js';
 import { COORDINATION_GROUP } from '../../schema/routing.js';
-import { OPEN_SESSION_PARAMS } from '../../schema/services/sessions.js';
+import { OPEN_SESSION_PARAMS, SESSION_SERVICE } from '../../schema/services/sessions.js';
+import { isPrintable } from '../../util/printable.js';
 import { encodeEnvelope } from '../../wire/envelope.js';
 import type { MessageOf } from '../../wire/messages.js';
 import type { KeepaliveThread } from '../keepalive/renewer.js';
@@ -18,7 +19,6 @@ import type { HopTracer } from './calls/hop-tracer.js';
 import { type Queries, Query } from './calls/query.js';
 import { decodeReply, retryActionFor } from './calls/retry-policy.js';
 import { KeepaliveBridge } from './keepalive-bridge.js';
-import { reportableProcess } from './process-report.js';
 import type { SessionInfo } from './types.js';
 
 const KEEPALIVES_PER_TTL = 3;
@@ -184,11 +184,8 @@ export class Session {
   /** Opens a session. If a response is lost, the retry may open a second session, and the first expires unused. */
   #open(tracer?: HopTracer, omitsProcess = false): void {
     const { clientId, ttl_ms, follow: followsRedirects, purpose: name = '' } = this.#settings;
-    // Each attempt decides anew, because it can go to a node that was not connected before.
-    const encodeBody = () => {
-      const process = omitsProcess ? undefined : reportableProcess(this.#process, this.queries.links.all);
-      return encode(OPEN_SESSION_PARAMS.toTuple({ client: clientId, ttl_ms, ...process }));
-    };
+    const process = omitsProcess ? undefined : this.#process && toReportable(this.#process);
+    const body = encode(OPEN_SESSION_PARAMS.toTuple({ client: clientId, ttl_ms, ...process }));
     const operation = OPERATIONS['session.open'].number;
     const principal = this.queries.links.identity?.user ?? '';
     const header = { group: COORDINATION_GROUP, session: 0, lane: 0, confirmed: 0, name, fence: '', principal };
@@ -205,11 +202,11 @@ export class Session {
         buildMessage: (correlation, deadline_ms) => ({
           kind: 'command',
           correlation,
-          envelope: encodeEnvelope({ ...header, deadline_ms, operation, body: encodeBody() }),
+          envelope: encodeEnvelope({ ...header, deadline_ms, operation, body }),
         }),
         onResponse: (response, link, sent_ms) => this.#onOpenResponse(response, link.node, sent_ms),
         onFailure: (error) => {
-          // The leader can know of an older member to which this client is not connected.
+          // A leader of release 0.9.0 rejects the process if a member is older, or if it has not reached one yet.
           if (isUnknownCommand(error) && !omitsProcess) this.#open(tracer, true);
           else this.#onOpenFailed(error);
         },
@@ -337,4 +334,10 @@ export class Session {
 function isTransient(code: ErrorCode): boolean {
   const action = retryActionFor(code);
   return code === 'DEADLINE' || code === 'UNREACHABLE' || action === 'elsewhere' || action === 'again';
+}
+
+/** Truncates the host name and makes it printable, because the report must never prevent a session. */
+function toReportable({ host, pid }: ProcessIdentity): ProcessIdentity {
+  const characters = [...host.slice(0, SESSION_SERVICE.limits.host_length_max.value)];
+  return { host: characters.map((character) => (isPrintable(character) ? character : '?')).join(''), pid };
 }

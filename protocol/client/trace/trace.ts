@@ -83,7 +83,7 @@ export class CallTrace extends HopTracer implements Trace {
       if (times?.members.map(toMemberTimes).every(({ sent, answered }) => sent === null || answered !== null) !== false)
         break;
     }
-    // A leader of an earlier release reports no timings, but can still identify the entry's sender.
+    // A leader that reports no timings can still identify the entry's sender.
     if (times === undefined) return { leader, times: UNKNOWN_TIMES, diskTimeOf: () => undefined, sender: await sender };
     const durations = new Map<string, number>();
     const acknowledged = times.members.map(toMemberTimes).filter(({ answered }) => answered !== null);

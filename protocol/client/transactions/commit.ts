@@ -6,7 +6,6 @@ import { encodeValue } from '../../encoding/user-value.js';
 import { ConcordError } from '../../errors.js';
 import type { ResultOf } from '../../schema/operations.js';
 import { routeOperation } from '../../schema/routing.js';
-import { EVICTABLE } from '../../schema/services/cache.js';
 import type { AddressedJob } from '../../schema/services/queues/jobs.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues/queues.js';
 import { type KeySnapshot, TRANSACTION, TRANSACTION_SERVICE, WRITE } from '../../schema/services/transactions.js';
@@ -143,7 +142,6 @@ export async function commitTransaction(
   const transaction = { checks, writes, acks: receipts, jobs };
   const problem = findTransactionProblem(name, transaction);
   if (problem !== undefined) throwInvalid(problem);
-  if (writes.some((write) => WRITE.toFields(write).evictable)) connection.compatibility.checkOption(EVICTABLE);
   const destination = routeOperation('transaction.commit', name, connection.links.shards);
   const decode = responseValue<ResultOf<'transaction.commit'>>;
   const toArgument = (newJobs: AddressedJob[]) => TRANSACTION.toTuple({ ...transaction, jobs: newJobs });

@@ -209,7 +209,6 @@ const PAGE = [
 
 const SCAN_FILES = read(125, {
   since: 9,
-  keepsFallback: true,
   needs: READ_ALL_ACCESS,
   argument: params(...PAGE, param('removed', flag, 'list the removed files that can still be restored instead')),
   result: list(SCANNED_FILE, limits.files_per_list_max.value),
@@ -397,7 +396,6 @@ export const FILE_SERVICE = {
     }),
     'file.stat': read(124, {
       since: 9,
-      keepsFallback: true,
       needs: ({ path }) => [readAccess('file', path)],
       argument: LOOKUP_PARAMS,
       result: orNull(STAT_RESULT),

@@ -31,11 +31,6 @@ export interface OperationTraits {
   readonly listsShard?: true;
   /** Clients and caches send the operation on their own behalf, and no application waits for it. */
   readonly isHousekeeping?: true;
-  /**
-   * After a cluster has rejected the operation as unknown, a client uses its fallback for a while. Other operations are
-   * tried on each call, because their fallbacks lose something, and a new leader can reject an operation for a moment.
-   */
-  readonly keepsFallback?: true;
   /** When the audit log records the operation. Default: always if it needs a privileged permission, otherwise never. */
   readonly audit?: 'always' | 'if forbidden';
 }

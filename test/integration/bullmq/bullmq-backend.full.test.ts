@@ -101,13 +101,6 @@ describe('the BullMQ backend', () => {
       .and.not.equal(backend.forQueue('mail', 'other'));
   });
 
-  it('orders jobs by their mapped priorities, and reports the original ones', async () => {
-    const app = createApp({ priority: (priority) => priority / 100 });
-    await app.add('a', { priority: 900 });
-    await app.add('b', { priority: 100 });
-    expect((await app.completeAll()).map(({ name, priority }) => `${name} ${priority}`)).to.eql(['b 100', 'a 900']);
-  });
-
   it('stores its jobs in a native queue, and processes the jobs of native producers', async () => {
     const app = createApp();
     const native = cluster.queue(`{bull}${app.name}`);

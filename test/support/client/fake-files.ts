@@ -38,6 +38,8 @@ export class FakeFiles {
   readonly isolatedNodes = new Set<string>();
   /** The data of every `file_append` request that clients have sent. */
   readonly appendedData: string[] = [];
+  /** If false, the nodes respond to `file_append` as if they needed the whole file, so the client uploads chunks. */
+  stagesAppends = false;
   readonly #cluster: FakeCluster;
   #writesInFlight = 0;
 
@@ -68,7 +70,12 @@ export class FakeFiles {
             this.#reportHolders(message, connection);
             return true;
           case 'file_append':
-            this.#appendToFile(message, connection);
+            if (this.stagesAppends) this.#appendToFile(message, connection);
+            else connection.send({ kind: 'answer', correlation: message.correlation, value: null });
+            return true;
+          case 'file_stage':
+            // The client then uploads even a small file as chunks. The simulator covers the short path.
+            node.fail(connection, message.correlation, 'TOO_FEW_COPIES');
             return true;
           default:
             return false;
@@ -137,11 +144,6 @@ export class FakeFiles {
       this.#chunkHashesOf(id, root, size).every((item) => this.disk(id).has(item)),
     );
     connection.send({ kind: 'answer', correlation, value: [holders.map(({ id }) => id), this.#cluster.groups.c.time] });
-  }
-
-  /** Makes all nodes advertise server-side appends, which the first releases do not support. */
-  enableAppends(): void {
-    for (const node of this.#cluster.nodes) node.features = ['life:1', 'appends:1'];
   }
 
   #appendToFile({ correlation, path, data }: MessageOf<'file_append'>, connection: Connection): void {

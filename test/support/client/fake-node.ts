@@ -61,6 +61,8 @@ export class FakeNode {
           {
             onReady: (connection) => {
               this.connections.add(connection);
+              // This share is so large that no request needs a reservation.
+              connection.send({ kind: 'capacity', share: 2 ** 30, reserved: 0 });
               this.#sendLeaders(connection);
             },
             onMessage: (connection, message) => this.#onMessage(connection, message),

@@ -99,7 +99,7 @@ export class StateMachineGroup {
     const isVoided = code !== undefined && applied.form === 'rejection' && applied.code === 'VOID';
     const outcome = isVoided ? rejection(code) : applied;
     if (session !== 0 && !isRetry && (lane === 0 || isExecuted()))
-      this.executedCommands.push({ ...command, operationName, outcome });
+      this.executedCommands.push(...unpackBatch({ ...command, operationName, outcome }));
     return outcome;
   }
 
@@ -144,6 +144,25 @@ export class StateMachineGroup {
       else this.#scheduleTick();
     });
   }
+}
+
+/** Replaces a batch that has run with its members, each with the batch's outcome or with its own error. */
+function unpackBatch(command: ExecutedCommand): ExecutedCommand[] {
+  const { operationName, body, outcome } = command;
+  if (operationName !== 'queue.batch' || outcome.form !== 'result') return [command];
+  const [queues, members] = OPERATIONS[operationName].argument.check(decode(body));
+  const [, failures] = decodeResult(operationName, outcome);
+  return members.map(([queue, operation, argument], i) => {
+    const [, code] = failures.find(([position]) => position === i) ?? [];
+    return {
+      ...command,
+      name: queues[queue] ?? '',
+      operation,
+      operationName: findOperation(operation)?.name,
+      body: argument,
+      outcome: code === undefined ? outcome : rejection(code as ErrorCode),
+    };
+  });
 }
 
 /** Decodes the result of an operation, and checks it against the declaration. Throws if the outcome is no result. */

@@ -45,6 +45,7 @@ export function acceptedValues(shard: StateMachineGroup): unknown[] {
 
 function addedBodies({ operationName, body }: ExecutedCommand): readonly Buffer[] {
   if (operationName === 'queue.enqueue') return OPERATIONS[operationName].argument.check(decode(body));
+  if (operationName === 'queue.enqueue_many') return OPERATIONS[operationName].argument.check(decode(body))[0];
   if (operationName !== 'queue.produce') return [];
   const [messages] = OPERATIONS[operationName].argument.check(decode(body));
   return messages.map(([messageBody]) => messageBody);

@@ -20,8 +20,7 @@ const TAG = '{bull}';
 const TAGS = range(32).map((i) => `{p${i}}`);
 const NEIGHBOUR_TAG = TAGS.find((tag) => shardOf(tag) === shardOf(TAG)) as string;
 const DISTANT_TAG = TAGS.find((tag) => shardOf(tag) !== shardOf(TAG)) as string;
-const createPipelines = (keepsBullMQOrder: boolean) =>
-  new Pipelines({ cluster: stub<Client>({ groups: GROUPS, keepsBullMQOrder }) });
+const createPipelines = () => new Pipelines({ cluster: stub<Client>({ groups: GROUPS }) });
 
 describe('the pipeline of a BullMQ connection', () => {
   let pipelines: Pipelines;
@@ -30,7 +29,7 @@ describe('the pipeline of a BullMQ connection', () => {
   let running: Map<string, (error?: unknown) => void>;
 
   beforeEach(() => {
-    pipelines = createPipelines(true);
+    pipelines = createPipelines();
     pipeline = pipelines.of({}, TAG);
     running = new Map();
   });
@@ -88,11 +87,6 @@ describe('the pipeline of a BullMQ connection', () => {
 
   it('overlaps commands with the queries before a change, but not with the last query', async () => {
     expect(await listPhases(['command', 'query', 'keyed', 'query', 'command', 'query'])).to.eql(['01234', '5']);
-  });
-
-  it('overlaps no query and no keyed call with a change if a node lacks the feature', async () => {
-    pipeline = createPipelines(false).of({}, TAG);
-    expect(await listPhases(['command', 'command', 'query', 'keyed', 'keyed'])).to.eql(['01', '2', '3', '4']);
   });
 
   it('starts no query beside a change that can send further commands', async () => {

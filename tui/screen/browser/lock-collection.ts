@@ -1,6 +1,5 @@
 /** The browser's list of locks, and the holders and waiters of each. */
 
-import { tryNextPage } from '../../../protocol/client/locks/lock-details.js';
 import { lockModeWord } from '../../../protocol/schema/services/locks.js';
 import { findLock, type LockListRow } from '../../commands/definitions/locks/lock-pages.js';
 import { formatAge, formatCount } from '../../format/format.js';
@@ -52,8 +51,8 @@ export function lockPages(request: ListRequest): AsyncGenerator<LockListRow[]> {
   const readPage = async (after: string) => {
     const response = await (after === ''
       ? cluster.read('lock.list', ['*', 0, pageRows], options)
-      : tryNextPage(cluster.read('lock.list', ['*', 0, pageRows, after], options)));
-    return (response?.value ?? []) as LockListRow[];
+      : cluster.read('lock.list', ['*', 0, pageRows, after], options));
+    return response.value as LockListRow[];
   };
   return matchingPages(request, readPage);
 }

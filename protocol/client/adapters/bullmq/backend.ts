@@ -33,8 +33,6 @@ type Options = Partial<WorkerOptions & Pick<QueueEventsOptions, 'lastEventId'>>;
 type Role = 'queue' | 'worker' | 'listener';
 type Methods = Pick<IQueueBackend, MethodName>;
 
-/** How often a worker looks for the settings that workers of 0.4.0 have left behind. */
-const UPGRADE_CHECK_MS = 5000;
 const SIBLINGS_MAX = 256;
 
 function openConnection(
@@ -87,15 +85,9 @@ export function createBackend(
   let linkedWorker: LinkedWorker | undefined;
   let endsClient = role !== 'listener';
   let wasReady = false;
-  let checkedAt_ms = performance.now();
 
   async function startWorker(): Promise<void> {
     if (role !== 'worker') return;
-    if (performance.now() - checkedAt_ms > UPGRADE_CHECK_MS) {
-      checkedAt_ms = performance.now();
-      // The next check repeats a failed one, and the worker's fetch reports an outage.
-      dropOldWorkerSettings(queue).catch(() => {});
-    }
     const start = () =>
       Promise.all([
         dropOldWorkerSettings(queue),

@@ -16,8 +16,6 @@ type Fields = Readonly<Record<string, unknown>>;
 
 /** How long a listener can resume with `lastEventId`, unless the queue has its own `keep_ms`. */
 const RETENTION_MS = 3_600_000;
-/** The length to which workers of 0.4.0 clip the reason in an event. */
-const CLIPPED_REASON_LENGTH = 255;
 const ENDING_EVENTS: ReadonlySet<unknown> = new Set(['completed', 'failed', 'removed']);
 const BULLMQ_STATE_NAMES: Readonly<Record<string, string>> = {
   ready: 'wait',
@@ -196,7 +194,7 @@ export class EventStream {
 
   /** The event's own reason must do if the job is gone, or cannot be read now. */
   async #reasonOf(jobId: string, reason: string): Promise<string> {
-    if (reason.length !== CLIPPED_REASON_LENGTH && !isChildFailure(reason)) return reason;
+    if (!isChildFailure(reason)) return reason;
     return (await getJobData(this.#queue, jobId).catch(() => undefined))?.failedReason ?? reason;
   }
 }

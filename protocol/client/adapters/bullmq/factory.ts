@@ -14,11 +14,6 @@ import type { SharedState } from './shared-state.js';
 /** Options of `createBullMQBackend()`. */
 export interface BullMQBackendOptions {
   /**
-   * Maps a BullMQ priority above 0 to another one. Keep it only while queues have jobs whose priorities release 0.4.0
-   * has mapped to 1 to 9. Default: none, so each priority applies as it is.
-   */
-  readonly priority?: (priority: number) => number;
-  /**
    * How long a call waits for an unavailable cluster, in milliseconds, before it fails with BullMQ's
    * `ConnectionClosedError`. Default: 30,000, but no limit for a worker and its jobs, or until the first connection.
    */
@@ -32,7 +27,7 @@ export interface BullMQBackendOptions {
 
 const OPTIONS = new OptionNames(
   'createBullMQBackend',
-  { priority: true, timeout_ms: true, sameServers: true },
+  { timeout_ms: true, sameServers: true },
   { prefix: "BullMQ's option prefix" },
 );
 const DEFAULT_TIMEOUT_MS = 30_000;
@@ -48,12 +43,10 @@ export function createFactory(
     throwInvalid(
       `createBullMQBackend() takes { nodes }, or the client that connect() resolves with, got ${describeValue(source)}`,
     );
-  const { priority, timeout_ms, sameServers }: BullMQBackendOptions = {
+  const { timeout_ms, sameServers }: BullMQBackendOptions = {
     ...(!('queue' in source) && source),
     ...OPTIONS.check(options),
   };
-  if (priority !== undefined && typeof priority !== 'function')
-    throwInvalid(`\`priority\` must be a function, got ${describeValue(priority)}`);
   const given_ms = checkDuration('timeout_ms', timeout_ms);
   const warnings = new Set<string>();
   const client = new SharedClient('queue' in source ? source : toConnectOptions(source));
@@ -62,7 +55,6 @@ export function createFactory(
     client,
     pipelines: new Pipelines(client),
     adds: new AddBatcher(),
-    mapPriority: priority,
     sameServers: parseSameServers(sameServers ?? []),
     timeout_ms: given_ms || DEFAULT_TIMEOUT_MS,
     hasTimeout: given_ms > 0,
@@ -79,7 +71,6 @@ export function createFactory(
 
 /** An attempt to connect cannot be cancelled, so it keeps its short default timeout. */
 function toConnectOptions({
-  priority: _,
   timeout_ms: _timeout,
   sameServers: _servers,
   ...options

@@ -26,11 +26,6 @@ export class ClientClosedError extends ConcordError {
 /** A worker retries a connection error. It recognizes the `code` also if it uses another copy of BullMQ's classes. */
 export function toBullMQError(library: BullMQLibrary, error: unknown, isCall = true): unknown {
   if (error instanceof FinalRefusal) return Object.assign(new library.UnrecoverableError(error.message), error);
-  if (hasCode(error, 'UNKNOWN_COMMAND'))
-    return new ConcordError(
-      'UNKNOWN_COMMAND',
-      `the BullMQ backend needs Concord 0.5.0 on all nodes: upgrade the cluster before the application (${error.message})`,
-    );
   if (!isUnavailable(error) || error instanceof ClientClosedError) return error;
   const outcome = error.definite ? 'had no effect' : 'may have taken effect';
   const detail = isCall ? `, and the call ${outcome}: ${problemOf(error)}` : `: ${error.message}`;

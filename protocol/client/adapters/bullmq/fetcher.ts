@@ -11,7 +11,6 @@ import { fromPairs, toPairs } from '../../../schema/primitives/named-values.js';
 import type { BullMQSettlement, FetchFields } from '../../../schema/services/queues/bullmq.js';
 import { CONFIRMATION_MS_MAX } from '../../../schema/services/queues/queue-delivery.js';
 import { JOB_DELIVERY } from '../../../schema/services/queues/queue-fields.js';
-import type { Client } from '../../cluster.js';
 import { onAbort } from '../../session/abort.js';
 import { TIMEOUT_MS_MAX } from './connection.js';
 import { hasCode } from './failures.js';
@@ -337,8 +336,7 @@ export class Fetcher {
 
   get #canSettleAndWait(): boolean {
     const { hasCommand, isNotified } = this.#idleWait;
-    if (!this.#planner.canSettleAndWait || hasCommand || isNotified) return false;
-    return (this.#queue.cluster as Partial<Client>).hasWaitListeners === true;
+    return this.#planner.canSettleAndWait && !hasCommand && !isNotified;
   }
 
   /** Resolves when the settlements have run. The command can wait on, and BullMQ's next wait then adopts it. */

@@ -9,7 +9,6 @@ import { countersOf } from '../../../schema/services/queues/bullmq-format.js';
 import type { SavedStateField } from '../../../schema/services/queues/job-updates.js';
 import { JOB_KEY_BYTES_MAX } from '../../../schema/services/queues/queue-model.js';
 import { unsupported } from './failures.js';
-import type { SharedState } from './shared-state.js';
 import { toWellFormed } from './well-formed.js';
 
 export { parseBody, toReturnValue } from '../../admin/bullmq-codec.js';
@@ -49,14 +48,11 @@ export function toMs(duration_ms: number): number {
 }
 
 /** @throws ConcordError INVALID */
-export function toLevel({ mapPriority }: SharedState, priority = 0): number {
+export function toLevel(priority = 0): number {
   if (!priority) return 0;
-  const mapped = Number(mapPriority === undefined ? priority : mapPriority(priority));
-  if (Number.isInteger(mapped) && mapped >= 1 && mapped <= BULLMQ_PRIORITY_MAX) return mapped;
-  return unsupported(
-    `the priority ${priority}${mapPriority ? `, which the priority function maps to ${mapped}` : ''}`,
-    'use an integer from 1 to 2097151',
-  );
+  const level = Number(priority);
+  if (Number.isInteger(level) && level >= 1 && level <= BULLMQ_PRIORITY_MAX) return level;
+  return unsupported(`the priority ${priority}`, 'use an integer from 1 to 2097151');
 }
 
 export function toRetention(option: boolean | number | KeepJobs | undefined): SettlementFields {
@@ -73,9 +69,9 @@ export function toRetention(option: boolean | number | KeepJobs | undefined): Se
   };
 }
 
-export function toPlacement(shared: SharedState, { priority, lifo, removeOnComplete, removeOnFail }: JobsOptions) {
+export function toPlacement({ priority, lifo, removeOnComplete, removeOnFail }: JobsOptions) {
   return {
-    priority: toLevel(shared, priority) || undefined,
+    priority: toLevel(priority) || undefined,
     front: lifo ? true : undefined,
     drop_completed: toRetention(removeOnComplete).keep === 0 || undefined,
     drop_failed: toRetention(removeOnFail).keep === 0 || undefined,

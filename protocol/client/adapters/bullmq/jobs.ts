@@ -122,7 +122,7 @@ export function createJobMethods(queue: NativeQueue) {
       }),
     changePriority: (jobId, priority = 0, lifo = false) =>
       update({ jobId, command: 'changePriority' }, 'priority', {
-        priority: toLevel(queue.shared, priority),
+        priority: toLevel(priority),
         value: toMs(priority),
         front: Boolean(lifo),
       }),

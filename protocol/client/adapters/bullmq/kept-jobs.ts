@@ -8,7 +8,7 @@ import type { EndOfCode } from '../../session/session-keeper.js';
 // An application's tests may replace the globals with fakes.
 const { setTimeout, clearTimeout } = globalThis;
 
-/** The application's client can come from an older copy of the library. */
+/** The application's client can come from a copy of release 0.9.0, which has no `keepSession`. */
 type KeepingClient = Partial<Pick<Client, 'keepSession'>>;
 
 export interface KeptJob {

@@ -47,7 +47,7 @@ export function createListingMethods(queue: NativeQueue) {
   return {
     getCounts,
     async getCountsPerPriority(priorities) {
-      const levels = priorities.map((priority) => toLevel(queue.shared, priority));
+      const levels = priorities.map((priority) => toLevel(priority));
       const counts: number[] = [];
       while (counts.length < levels.length)
         counts.push(

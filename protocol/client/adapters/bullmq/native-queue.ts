@@ -99,8 +99,7 @@ export class NativeQueue {
 
   /** Reads a key through the log. A cached copy would make the command that writes the key wait, and lose its order. */
   readUncached<T>(key: string): Promise<T | undefined> {
-    const { keepsBullMQOrder } = this.cluster as Partial<Client>;
-    return this.cache.get<T>(key, keepsBullMQOrder ? { ...this.options, fence: ORDER_FENCE } : this.options);
+    return this.cache.get<T>(key, { ...this.options, fence: ORDER_FENCE });
   }
 
   async valuesOf<T>(kind: ArgumentOf<'bullmq.values'>[0]): Promise<T[]> {

@@ -6,7 +6,6 @@ import { ConcordError } from '../../../errors.js';
 import { routeQueue } from '../../../schema/routing.js';
 import { BULLMQ_SERVICE } from '../../../schema/services/queues/bullmq.js';
 import { getOrInsert } from '../../../util/maps.js';
-import type { Client } from '../../cluster.js';
 import { tryAsync } from '../../session/arguments.js';
 import { problemOf } from '../../session/calls/call-errors.js';
 import { hasCode, isUnavailable } from './failures.js';
@@ -22,10 +21,10 @@ import type { SharedClient } from './shared-client.js';
 type Turn = 'read' | 'change' | 'exclusive' | 'bulk';
 
 /**
- * The further orders choose their turn when they start. They share the turn `change` with each other, unless the nodes
- * lack the feature `order`, or a call of the order `change` runs, which can send further commands.
+ * The further orders choose their turn when they start. They share the turn `change` with each other, unless a call of
+ * the order `change` runs, which can send further commands.
  * - A `command` call sends one command. It always has the turn `change`.
- * - A `keyed` call sends one command, which can wait for a cached key on older nodes. Otherwise it is `exclusive`.
+ * - A `keyed` call sends one command, which writes a key. If it cannot share the turn, it is `exclusive`.
  * - A `query` call is one read, which goes through the log if a change waits for it. Otherwise it is a `read`.
  */
 export type Order = Turn | 'command' | 'keyed' | 'query';
@@ -120,9 +119,7 @@ export class Pipelines {
       shard ??= this.#shardOf(tag, isWorker);
       return shard ?? this.#unknownShard;
     };
-    // The application's client can come from an older copy of the library.
-    const keepsOrder = () => (this.#client.cluster as Partial<Client> | undefined)?.keepsBullMQOrder === true;
-    return getOrInsert(byTag, tag, () => new Pipeline(findShard, keepsOrder));
+    return getOrInsert(byTag, tag, () => new Pipeline(findShard));
   }
 
   #shardOf(tag: string, isWorker: boolean): Shard | undefined {
@@ -145,7 +142,6 @@ export class Pipeline {
   /** The removal of a large flow takes several commands, which a later call for the same job could overtake. */
   readonly removals = new Subjects();
   readonly #findShard: () => Shard;
-  readonly #keepsOrder: () => boolean;
   #first: Call | undefined;
   #last: Call | undefined;
   #runningCount = 0;
@@ -157,9 +153,8 @@ export class Pipeline {
   #waitingWriteCount = 0;
   #lastChange: Promise<unknown> = Promise.resolve();
 
-  constructor(findShard: () => Shard, keepsOrder: () => boolean) {
+  constructor(findShard: () => Shard) {
     this.#findShard = findShard;
-    this.#keepsOrder = keepsOrder;
   }
 
   /** `overlaps` is true if the call has the turn `change`. */
@@ -269,7 +264,7 @@ export class Pipeline {
   }
 
   #canOverlap(bytes: number): boolean {
-    return this.#runningChangeCount === 0 && this.#runningBytes + bytes <= OVERLAPPING_BYTES_MAX && this.#keepsOrder();
+    return this.#runningChangeCount === 0 && this.#runningBytes + bytes <= OVERLAPPING_BYTES_MAX;
   }
 
   #hasTurn({ batch, next }: Call, turn: Turn): boolean {

@@ -7,10 +7,8 @@ import { ConcordError } from '../../../errors.js';
 import { toPairs } from '../../../schema/primitives/named-values.js';
 import type { BullMQJob, BullMQJobFields } from '../../../schema/services/queues/bullmq.js';
 import { BULLMQ_SERVICE } from '../../../schema/services/queues/bullmq.js';
-import type { JobBody } from '../../../schema/services/queues/bullmq-format.js';
 import type { OpenChildPolicy } from '../../../schema/services/queues/flows.js';
 import { JOB_KEY_BYTES_MAX } from '../../../schema/services/queues/queue-model.js';
-import { INLINE_JSON_BYTES_MAX } from '../../session/chunked/value-positions.js';
 import { bytesOf, sendAlone, type Verdict } from './add-batcher.js';
 import type { Connection } from './connection.js';
 import { hasCode, isUnavailable, toRefusalError, unsupported } from './failures.js';
@@ -30,8 +28,6 @@ interface Addition {
 }
 
 const TEXT_BYTES_MAX = BULLMQ_SERVICE.limits.bullmq_text_length_max.value;
-/** The backend of 0.4.0 reads the ids of children from their parent's body, and its flows had up to this many jobs. */
-const LISTED_CHILDREN_MAX = 1000;
 /** With more of these jobs, one command and a wait for its response cost less than a command for each. */
 const SPECIAL_JOBS_MAX = 32;
 
@@ -92,7 +88,7 @@ async function sendAll(queue: NativeQueue, additions: readonly Addition[]): Prom
     } catch (error) {
       if (isUnavailable(error)) throw error;
       // A command ends before a job that it cannot add, so an error is that of its first job.
-      const count = hasCode(error, 'NO_SPACE', 'UNKNOWN_COMMAND', 'QUEUE_FULL') ? jobs.length : 1;
+      const count = hasCode(error, 'NO_SPACE', 'QUEUE_FULL') ? jobs.length : 1;
       for (const { reject } of additions.slice(start, start + count)) reject(error);
       start += count;
     }
@@ -131,18 +127,18 @@ function createFullError(queue: string): ConcordError {
 function toFlows(connection: Connection, entries: readonly FlowEntry[]) {
   const { prefix, queueName } = entries[0] as FlowEntry;
   const queue = new NativeQueue(connection, prefix, queueName);
-  const childrenByKey = new Map<string | undefined, [string, string][]>();
+  const nodeByKey = new Map<string | undefined, { children: number }>();
   const nodes = entries.map(({ jobData: job, jobId, prefix, queueName }) => {
-    const expected = childrenByKey
-      .get(job.parentKey)
-      ?.push([toWellFormed(jobId), policyOf(job.opts).replace('continue', 'ignore')])
-      ? true
-      : undefined;
-    const children: [string, string][] = [];
-    childrenByKey.set(`${prefix}:${queueName}:${jobId}`, children);
-    return { job, jobId, children, fields: { expected, queue: queue.nativeNameOf(`${prefix}:${queueName}`) } };
+    const parent = nodeByKey.get(job.parentKey);
+    if (parent) parent.children++;
+    const fields = { expected: parent && true, queue: queue.nativeNameOf(`${prefix}:${queueName}`) };
+    const node = { job, jobId, fields, children: 0 };
+    nodeByKey.set(`${prefix}:${queueName}:${jobId}`, node);
+    return node;
   });
-  const jobs = nodes.map(({ job, jobId, fields, children }) => toWire(queue, job, jobId, fields, children));
+  const jobs = nodes.map(({ job, jobId, fields, children }) =>
+    toWire(queue, job, jobId, { ...fields, children: children || undefined }),
+  );
   return { queue, jobs, first: nextChunk(jobs, 0, bytesOf) };
 }
 
@@ -182,13 +178,7 @@ async function commitFlows(queue: NativeQueue, first: BullMQJob[], staged: reado
 }
 
 /** @throws ConcordError INVALID or TOO_BIG for a job beyond a limit */
-function toWire(
-  queue: NativeQueue,
-  job: JobJson,
-  jobId: string | undefined,
-  flow?: BullMQJobFields,
-  children: JobBody['children'] = [],
-): BullMQJob {
+function toWire(queue: NativeQueue, job: JobJson, jobId: string | undefined, flow?: BullMQJobFields): BullMQJob {
   const { opts, timestamp, repeatJobKey, parent } = job;
   const name = toWellFormed(job.name);
   const { delay, deduplication: mode } = opts;
@@ -202,15 +192,9 @@ function toWire(
   // The options of a scheduler's job have a count. An application can copy them to add that job once more.
   else if (Reflect.get(opts, 'repeat') && Reflect.get(opts, 'repeat').count === undefined)
     unsupported('the job option repeat, with which BullMQ 6 runs a job only once', 'use upsertJobScheduler()');
-  if (
-    children.length > 0 &&
-    children.length <= LISTED_CHILDREN_MAX &&
-    JSON.stringify([body, children]).length < INLINE_JSON_BYTES_MAX / 3
-  )
-    Object.assign(body, { children });
   const fields: BullMQJobFields = Object.assign(
-    toPlacement(queue.shared, opts),
-    flow && { ...flow, children: children.length || undefined },
+    toPlacement(opts),
+    flow,
     delay && delay > 0 && { due: toMs(timestamp + Number(delay)), delay_ms: toMs(delay) },
     parent && {
       parent: [...locateParent(queue, parent), policyOf(opts), toOptionsJson(parent)],

@@ -26,7 +26,7 @@ export function createSchedulerMethods(queue: NativeQueue) {
     { jobId: _id, delay, repeatJobKey: _key, ...opts }: JobSchedulerJobOptions,
   ): SchedulerFields {
     return {
-      ...toPlacement(queue.shared, opts),
+      ...toPlacement(opts),
       now: Date.now(),
       next: toMs(cronTime),
       immediately: !delay,

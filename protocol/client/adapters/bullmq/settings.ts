@@ -1,7 +1,6 @@
 /** BullMQ's queue metadata. The pause and the global concurrency are native settings, and the rest is one cache key. */
 import type { IQueueBackend } from 'bullmq';
 import { FINISHED_JOBS_MAX } from '../../../schema/services/queues/queue-settings.js';
-import type { QueueSettings } from '../../types.js';
 import { unsupported } from './failures.js';
 import { toMs } from './job-format.js';
 import type { NativeQueue } from './native-queue.js';
@@ -9,8 +8,8 @@ import { toTextFields, toWellFormed } from './well-formed.js';
 
 interface Metadata {
   readonly fields?: Readonly<Record<string, string>>;
-  /** The options that a worker of 0.4.0 has stored as settings of the queue. */
-  readonly worker?: { readonly rateLimit: Partial<QueueSettings> } | undefined;
+  /** Present if a worker of 0.4.0 has stored its options as settings of the queue. */
+  readonly worker?: unknown;
 }
 
 /** A worker or a `QueueEvents`, as `getWorkers()` reports it. */
@@ -18,7 +17,7 @@ export interface RegisteredClient {
   readonly name: string;
   readonly id: string;
   readonly since: number;
-  /** Absent in 0.4.0. */
+  /** The shard treats a worker without this flag as one of 0.4.0. */
   readonly sendsOptions?: true;
 }
 
@@ -37,11 +36,9 @@ const readMetadata = async (queue: NativeQueue) =>
 const changeMetadata = (queue: NativeQueue, change: (metadata: Metadata) => Metadata) =>
   queue.cache.update<Metadata>(queue.keyOf('meta'), (metadata) => change(metadata ?? {}), queue.options);
 
-/** Resets the rate limit and the retention that workers of 0.4.0 have stored, once the last of those workers is gone. */
+/** Resets the rate limit and the retention that workers of 0.4.0 have stored, which would otherwise still apply. */
 export async function dropOldWorkerSettings(queue: NativeQueue): Promise<void> {
   if ((await readMetadata(queue)).worker === undefined) return;
-  const clients = await queue.valuesOf<RegisteredClient>('client');
-  if (clients.some(({ name, sendsOptions }) => !sendsOptions && !name.endsWith(':qe'))) return;
   await queue.handle.settings({ ...NO_RATE_LIMIT, ...KEEP_ALL }, queue.options);
   await changeMetadata(queue, ({ worker: _, ...metadata }) => metadata);
 }
@@ -49,7 +46,7 @@ export async function dropOldWorkerSettings(queue: NativeQueue): Promise<void> {
 export function createSettingsMethods(queue: NativeQueue) {
   /** An undefined value removes the field. Returns the number of added and removed fields. */
   async function writeFields(values: Readonly<Record<string, string | undefined>>): Promise<number> {
-    const { fields: known = {}, worker } = await readMetadata(queue);
+    const { fields: known = {} } = await readMetadata(queue);
     // Each new `Queue` sets the same values again.
     const changed = Object.keys(values).filter((name) => known[name] !== values[name]);
     if (changed.length === 0) return 0;
@@ -57,14 +54,8 @@ export function createSettingsMethods(queue: NativeQueue) {
       ...current,
       fields: JSON.parse(JSON.stringify({ ...current.fields, ...values })),
     }));
-    // Release 0.4.0 has also stored the global rate limit as a setting, and its workers obey only that.
-    if ('max' in values && (worker ?? known['max'])) {
-      const limit = { rate: Number(values['max']), rate_period_ms: Math.max(100, Number(values['duration'])) };
-      await queue.handle.settings(
-        worker && limit.rate <= 100_000 ? limit : (worker?.rateLimit ?? NO_RATE_LIMIT),
-        queue.options,
-      );
-    }
+    // Release 0.4.0 has also stored the global rate limit as a setting, which would outlast the change.
+    if ('max' in values && known['max']) await queue.handle.settings(NO_RATE_LIMIT, queue.options);
     return changed.filter((name) => known[name] === undefined || values[name] === undefined).length;
   }
 

@@ -63,8 +63,7 @@ export class SharedClient {
     if (state !== 'connected') return error;
     if (this.#route?.name !== queue) this.#route = routeQueue(queue, cluster.groups.length - 1);
     const group = cluster.session.state === 'opening' ? COORDINATION_GROUP : this.#route.group;
-    // The application's client can come from an older copy of the library.
-    return (cluster as Partial<Client>).findSendBlocker?.(group);
+    return (cluster as Client).findSendBlocker(group);
   }
 
   attach(user: ClientUser): void {

@@ -19,7 +19,6 @@ export interface SharedState {
   readonly client: SharedClient;
   readonly pipelines: Pipelines;
   readonly adds: AddBatcher;
-  readonly mapPriority: ((priority: number) => number) | undefined;
   /** The normalized addresses of each Redis server that has several. */
   readonly sameServers: readonly string[][];
   readonly timeout_ms: number;

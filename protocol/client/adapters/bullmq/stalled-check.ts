@@ -73,7 +73,7 @@ export class StalledCheck {
       const isCovered = (check.#forecast?.until_ms ?? 0) > Math.max(now_ms, check.#dueAt_ms);
       if (!isCovered && check.#dueAt_ms < until_ms && due.push(check) === COMMAND_JOBS_MAX) break;
     }
-    // After any failure, such as that of a node of release 0.6.0, the workers send their commands.
+    // After any failure, the workers send their commands.
     const flags = this.#queue
       .read('bullmq.expiring', [due.map((check) => check.#queue.name), this.#lookahead_ms])
       .catch((): boolean[] => []);

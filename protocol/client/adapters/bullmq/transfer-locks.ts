@@ -64,7 +64,7 @@ export class TransferLocks {
     const queue = this.#queue;
     const jobs = this.#downloading.size > 0 ? [...this.#downloading, ...this.#untaken()] : [];
     const locks = jobs.map(JOB_DELIVERY.toFields).map(({ id, delivery }): HeldLock => [id, { delivery }]);
-    if ((queue.shared.client.cluster as Partial<Client> | undefined)?.isUploading) locks.push(...this.#settling);
+    if ((queue.shared.client.cluster as Client | undefined)?.isUploading) locks.push(...this.#settling);
     locks.push(...this.#retrying);
     // The job's settlement reports a lost lock.
     await Promise.allSettled(

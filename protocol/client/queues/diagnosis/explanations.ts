@@ -139,10 +139,10 @@ const WORDINGS: Record<Cause, (context: Context) => Wording> = {
   }),
 };
 
-/** The shard rejects the request of an older worker, which therefore never appears as waiting. */
+/** The shard rejects the request of a worker without the feature `chunked_values`, which therefore never appears as waiting. */
 function adviseOnSize({ id, chunked }: QueueFacts): string {
   return chunked
-    ? `; job ${id} is too large for workers before Concord 0.8.0, which stop at it: upgrade any such worker`
+    ? `; job ${id} is too large for workers that do not support chunked values, which stop at it: upgrade any such worker`
     : '';
 }
 

@@ -1,7 +1,6 @@
 /** Reads a queue's job events page by page, and continues after the last page across reconnects and failovers. */
 
 import { decodeBody } from '../../../encoding/body-value.js';
-import { isUnknownCommand } from '../../../errors.js';
 import { CallbackTimer } from '../../../platform/timer-heap.js';
 import { parseReference } from '../../../schema/chunked-values.js';
 import { decodeIdBitmap, hasIdBitmap } from '../../../schema/job-ids.js';
@@ -9,10 +8,8 @@ import type { ArgumentOf, ResultOf } from '../../../schema/operations.js';
 import { fromPairs, toPairs, type ValuesByName } from '../../../schema/primitives/named-values.js';
 import type { RequestDestination } from '../../../schema/routing.js';
 import { EVENT_ROW } from '../../../schema/services/queues/queue-events.js';
-import { QUEUE_SERVICE } from '../../../schema/services/queues/queues.js';
 import { onAbort } from '../../session/abort.js';
-import { checkFlag, checkInteger, timeoutWithWait } from '../../session/arguments.js';
-import { responseValue } from '../../session/calls/results.js';
+import { checkFlag, checkInteger } from '../../session/arguments.js';
 import { gateDownloads, gateOf } from '../../session/chunked/download-gate.js';
 import type { ClusterConnection } from '../../session/connection.js';
 import type { LongRunningCall } from '../../session/long-running-calls.js';
@@ -33,9 +30,6 @@ export interface EventPage {
 }
 export type QueueEvent = Exclude<JobEvent, { kind: 'over' }>;
 export type EventSelection = ListenOptions & Partial<LifecycleOption>;
-
-const LONG_POLL_MS = 30_000;
-const EVENTS_PER_POLL_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
 
 export class JobEventReader {
   readonly #connection: ClusterConnection;
@@ -82,7 +76,6 @@ export class JobEventReader {
         async (id) => id,
       );
     const job = this.#job;
-    const hasFallback = job === undefined && !this.#hasLifecycle;
     while (!signal.aborted)
       try {
         const argument = toPairs<ArgumentOf<'queue.follow'>[number]>({
@@ -91,25 +84,15 @@ export class JobEventReader {
           lifecycle: this.#hasLifecycle,
         });
         let unloaded: FollowResult | undefined;
-        let error = await this.#subscribe('queue.follow', argument, signal, (pairs, unsubscribe) => {
+        const error = await this.#subscribe(argument, signal, (pairs, unsubscribe) => {
           const page = fromPairs(pairs);
           if (!page.events?.some(hasChunkedResult)) return this.#receive(page);
           // The queue retains the later events, so that none pile up here during the download.
           unloaded = page;
           unsubscribe();
         });
-        if (unloaded !== undefined) {
-          await this.#download(unloaded, signal);
-          retrier.onSuccess();
-          continue;
-        }
-        if (hasFallback && isUnknownCommand(error))
-          error = await this.#subscribe('queue.events', [this.#cursor ?? null], signal, (page) =>
-            this.#receiveOlder(page),
-          );
-        if (signal.aborted) return;
-        if (!hasFallback || !isUnknownCommand(error)) throw error;
-        await this.#pollOnce(signal);
+        if (unloaded === undefined) throw error;
+        await this.#download(unloaded, signal);
         retrier.onSuccess();
       } catch (error) {
         if (signal.aborted) return;
@@ -137,17 +120,16 @@ export class JobEventReader {
   }
 
   /** Receives pages from the leader. Resolves with the error that ends them, or when `signal` is aborted. */
-  #subscribe<N extends 'queue.follow' | 'queue.events'>(
-    name: N,
-    argument: ArgumentOf<N>,
+  #subscribe(
+    argument: ArgumentOf<'queue.follow'>,
     signal: AbortSignal,
-    onPage: (page: ResultOf<N>, unsubscribe: () => void) => void,
+    onPage: (page: ResultOf<'queue.follow'>, unsubscribe: () => void) => void,
   ): Promise<unknown> {
     const { subscriptions, timers, settings } = this.#connection;
     this.#connection.checkCall(undefined);
     if (signal.aborted) return Promise.resolve();
     return new Promise((resolve) => {
-      const subscription = subscriptions.open(this.#target, name, argument, {
+      const subscription = subscriptions.open(this.#target, 'queue.follow', argument, {
         call: this.#call,
         onPage: (page) => {
           timers.clear(timeout);
@@ -161,36 +143,8 @@ export class JobEventReader {
       });
       const removeAbortListener = onAbort(signal, () => subscription.end(undefined));
       const timeout = new CallbackTimer(() => subscription.end(subscription.delayError), false);
-      if (this.#hasStarted) return;
-      // An older node sends no first page for a cursor after which it has no events.
-      if (name === 'queue.events' && this.#cursor !== undefined) this.#receive({ last: this.#cursor });
-      else timers.set(timeout, settings.timeout_ms);
+      if (!this.#hasStarted) timers.set(timeout, settings.timeout_ms);
     });
-  }
-
-  /** Gets the next page through the log, from a leader of release 0.2.0, which has no subscriptions. */
-  async #pollOnce(signal: AbortSignal): Promise<void> {
-    const after = this.#cursor ?? null;
-    const wait_ms = after === null ? 0 : LONG_POLL_MS;
-    const timeout_ms = timeoutWithWait(undefined, this.#connection.settings.timeout_ms, wait_ms);
-    const page = await this.#connection.runAt(
-      this.#target,
-      'queue.listen',
-      [after, EVENTS_PER_POLL_MAX, wait_ms],
-      { timeout_ms, signal },
-      responseValue<ResultOf<'queue.events'>>,
-    );
-    const [last, missed, events] = page;
-    if (signal.aborted) return;
-    // If the cluster was upgraded during the wait, the page can omit events of the newer kinds. A subscription then
-    // reads the same events again.
-    if (after === null || last - after === missed + events.length) this.#receiveOlder(page);
-  }
-
-  /** The pages of earlier releases have no gaps, and do not number their events. */
-  #receiveOlder([last, missed, events]: ResultOf<'queue.events'>): void {
-    const first = last - events.length + 1;
-    this.#receive({ last, missed, events: events.map((event, i) => [first + i, ...event, '', '']) });
   }
 
   #receive({ last = 0, missed = 0, events = [] }: FollowResult): void {

@@ -1,5 +1,5 @@
 /** Implements `queue.result()`. A call that waits is one subscription, which the leader ends with the job's status. */
-import { ConcordError, isUnknownCommand } from '../../../errors.js';
+import { ConcordError } from '../../../errors.js';
 import { CallbackTimer } from '../../../platform/timer-heap.js';
 import { parseReference } from '../../../schema/chunked-values.js';
 import type { ResultOf } from '../../../schema/operations.js';
@@ -71,11 +71,10 @@ export async function getJobResult(
     connection.checkCall(options);
   }
   const deadline_ms = connection.timers.now() + wait;
-  const isShared = connection.subscriptions.active.size >= OWN_SUBSCRIPTIONS_MAX;
-  let outcome = isShared
-    ? undefined
-    : await waitFor(connection, deadline_ms, signal, watchJob(connection, target, id, onError));
-  if (isShared || isUnknownCommand(outcome)) {
+  let outcome: WaitOutcome;
+  if (connection.subscriptions.active.size < OWN_SUBSCRIPTIONS_MAX)
+    outcome = await waitFor(connection, deadline_ms, signal, watchJob(connection, target, id, onError));
+  else {
     const found = await lookUp();
     if (isFinalEvent(found.status?.kind)) return await withResult(found);
     outcome = await waitFor(
@@ -85,7 +84,7 @@ export async function getJobResult(
       watchQueue(source.subscriptionFor(target), id, lookUp, onError),
     );
     // The lookup has succeeded, so the queue retains the job, although it has no events to share.
-    if (isShared && outcome instanceof ConcordError && outcome.code === 'INVALID')
+    if (outcome instanceof ConcordError && outcome.code === 'INVALID')
       outcome = await waitFor(connection, deadline_ms, signal, pollJob(connection, lookUp));
   }
   if (!(outcome instanceof ConcordError)) return await withResult(outcome ?? (await lookUp()));
@@ -135,7 +134,7 @@ function watchJob(
   };
 }
 
-/** Watches a job through the events of its whole queue, which also works with nodes of release 0.2.0. */
+/** Watches a job through the events of its whole queue, so that many waits share one subscription. */
 function watchQueue(
   events: JobEventSubscription,
   id: number,

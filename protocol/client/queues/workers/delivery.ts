@@ -224,10 +224,7 @@ export class Delivery<Job> implements Message<Job> {
       if (followUps.length > 0)
         return traceSend(this.#context.connection, followUps, options, (jobs, callOptions) =>
           this.#sendAck(encodedResult, jobs, callOptions),
-        ).catch((error: unknown) => {
-          this.#releaseIfRemoved(error);
-          throw error;
-        });
+        );
       return this.#sendAck(encodedResult, [], options);
     });
   }
@@ -316,12 +313,8 @@ export class Delivery<Job> implements Message<Job> {
   ): Promise<void> {
     for (const job of jobs) job.#markSettleRequested();
     const receipts = jobs.map((job) => job.#deliveryKey);
-    try {
-      await connection.compatibility.request(target, 'queue.return', [receipts], undefined, ACK_POLICY);
-    } catch {
-      // After a timeout, an older node can still reject the command, and no caller would be left to run the fallback.
-      for (const job of jobs) job.#sendRelease();
-    }
+    // After a timeout, the client keeps sending the command.
+    await connection.runAt(target, 'queue.return', [receipts], undefined, () => {}, ACK_POLICY).catch(() => {});
   }
 
   children<Result>(options?: CallOptions, ...surplus: unknown[]): Promise<ChildJob<Result>[]> {
@@ -349,7 +342,6 @@ export class Delivery<Job> implements Message<Job> {
         // The transaction can have failed because of another message's receipt.
         const { queue, id } = error instanceof ConcordError ? error.details : ({} as ErrorDetails);
         if (queue !== this.target.name || id !== this.id) return;
-        this.#releaseIfRemoved(error);
         this.#onError(error);
       },
     );
@@ -526,14 +518,6 @@ export class Delivery<Job> implements Message<Job> {
       if (failure !== undefined) throw failure;
       return { late: isLateAck(status) };
     });
-  }
-
-  /**
-   * The job's message group or unique key stays blocked after a removal until the shard learns that the work has ended.
-   * Release 0.3.0 does not conclude that from a failed `ack({ produce })` or transaction.
-   */
-  #releaseIfRemoved(error: unknown): void {
-    if (error instanceof ConcordError && error.code === 'NOT_FOUND') this.#sendRelease();
   }
 
   /** Releases the delivery in the background. The shard ignores the command if the delivery has already ended. */

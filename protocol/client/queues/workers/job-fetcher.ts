@@ -4,7 +4,6 @@
  * safe because an ack is idempotent.
  */
 
-import { isUnknownCommand } from '../../../errors.js';
 import { isLargeResult } from '../../../schema/job-results.js';
 import type { ArgumentOf } from '../../../schema/operations.js';
 import { CONFIRMATION_MS_MAX } from '../../../schema/services/queues/queue-delivery.js';
@@ -82,7 +81,7 @@ export class JobFetcher<Job> {
   /** Queues a job's ack for the next `send`. */
   acknowledge(job: FinishedJob<Job>): void {
     const needsUpload = job.result !== null && isLargeResult(job.result);
-    if (this.isStopped || this.#isLegacy() || needsUpload) this.#host.ackSeparately(job);
+    if (this.isStopped || needsUpload) this.#host.ackSeparately(job);
     else {
       job.task.beginCombinedAck();
       this.#unsentJobs.push(job);
@@ -92,12 +91,10 @@ export class JobFetcher<Job> {
   /** Sends the queued acks and a request for more jobs, if there is either. With `probes`, sends even an empty command. */
   send(probes: boolean): void {
     if (this.isStopped || this.#jobsInFlight !== undefined) return;
-    const isLegacy = this.#isLegacy();
-    if (isLegacy) this.#ackSeparately(this.#unsentJobs);
     // The age of a prefetched job counts from its request, so the long wait of an idle worker cannot prefetch.
-    const prefetches = this.#host.canPrefetch() && !isLegacy && !(this.#wasQueueEmpty && this.#host.isIdle());
+    const prefetches = this.#host.canPrefetch() && !(this.#wasQueueEmpty && this.#host.isIdle());
     const limit = this.#isFetching ? 0 : Math.min(this.#host.freeCapacity(prefetches), JOBS_PER_COMMAND_MAX);
-    if (limit > 0 || this.#unsentJobs.length > 0 || probes) void this.#run(Math.max(limit, 0), isLegacy, prefetches);
+    if (limit > 0 || this.#unsentJobs.length > 0 || probes) void this.#run(Math.max(limit, 0), prefetches);
   }
 
   /** Cancels the commands in flight. Their acks are sent separately, and the shard requeues the jobs that they got. */
@@ -124,28 +121,22 @@ export class JobFetcher<Job> {
     return tryAsync(() => connection.compatibility.request(target, 'queue.work', [[], 0, 0, 0, false], undefined));
   }
 
-  /** True while the worker uses the fallback of `queue.work`, which can neither carry acks nor prefetch. */
-  #isLegacy(): boolean {
-    return this.#context.connection.compatibility.isRejected('queue.work');
-  }
-
-  async #run(limit: number, isLegacy: boolean, prefetches: boolean): Promise<void> {
+  async #run(limit: number, prefetches: boolean): Promise<void> {
     const requestedAt_ms = this.#context.connection.timers.now();
     const { signal } = this.#abort;
     const jobs = this.#takeUnsentJobs();
     this.#jobsInFlight = jobs;
     this.#isFetching ||= limit > 0;
     try {
-      const tasks = await this.#submit(jobs, limit, isLegacy, prefetches);
+      const tasks = await this.#submit(jobs, limit, prefetches);
       if (limit > 0) this.#wasQueueEmpty = tasks.length === 0;
       if (!signal.aborted) this.#host.onAccepted();
       this.#onAcked(jobs);
       if (prefetches) this.#host.onPrefetched(tasks, requestedAt_ms);
       else this.#host.onDelivered(tasks);
     } catch (error) {
-      if (isUnknownCommand(error) && !isLegacy) this.#context.connection.compatibility.onRejected('queue.work');
       // The acks can be the cause. If they are not, the next command gets the error again.
-      else if (jobs.length === 0 && !signal.aborted) this.#host.onFetchError(error);
+      if (jobs.length === 0 && !signal.aborted) this.#host.onFetchError(error);
       this.#ackSeparately(jobs);
     }
     if (this.#jobsInFlight === jobs) this.#jobsInFlight = undefined;
@@ -153,9 +144,9 @@ export class JobFetcher<Job> {
     this.#host.onResponse();
   }
 
-  #submit(jobs: FinishedJob<Job>[], limit: number, isLegacy: boolean, prefetches: boolean): Promise<WorkerTask<Job>[]> {
+  #submit(jobs: FinishedJob<Job>[], limit: number, prefetches: boolean): Promise<WorkerTask<Job>[]> {
     const { connection, target } = this.#context;
-    const longPoll_ms = this.#host.isIdle() && !isLegacy ? IDLE_WAIT_MS : LONG_POLL_MS;
+    const longPoll_ms = this.#host.isIdle() ? IDLE_WAIT_MS : LONG_POLL_MS;
     const wait_ms = limit === 0 ? 0 : prefetches ? PREFETCH_TIMES_MS.longPoll : longPoll_ms;
     // A timeout requeues the jobs of a late response, so it must not be shorter than the time for which they are
     // reserved.
@@ -176,7 +167,6 @@ export class JobFetcher<Job> {
       prefetches ? PREFETCH_TIMES_MS.reserved : this.#visibility_ms,
       prefetches,
     ];
-    if (isLegacy) return connection.compatibility.translate(target, 'queue.work', argument, options, decode, policy);
     const response = connection.runAt(target, 'queue.work', argument, options, decode, policy);
     connection.lane(target.group).flush();
     return response;

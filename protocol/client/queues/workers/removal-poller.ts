@@ -36,10 +36,9 @@ export class RemovalPoller<Job> {
   ensurePolling(): void {
     if (this.#timer.slot !== UNSET_SLOT || this.#isPolling || this.#isStopped || this.#running.size === 0) return;
     this.#tasksAtIntervalStart = [...this.#running];
-    const { timers, compatibility } = this.#context.connection;
+    const { timers } = this.#context.connection;
     timers.set(this.#timer, POLL_INTERVAL_MS);
-    if (this.#subscription === undefined && !compatibility.isRejected('queue.missing'))
-      timers.set(this.#subscribeTimer, SUBSCRIBE_AFTER_MS);
+    if (this.#subscription === undefined) timers.set(this.#subscribeTimer, SUBSCRIBE_AFTER_MS);
   }
 
   stop(): void {

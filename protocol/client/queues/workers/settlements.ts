@@ -28,7 +28,7 @@ export interface Settlement<T> {
 
 export interface AckOutcome {
   readonly statuses: AckResults;
-  /** The follow-up jobs. Absent if they needed only the command of release 0.2.0, which does not return them. */
+  /** The follow-up jobs. Absent if they needed only the positional command, which does not return them. */
   readonly added?: ResultOf<'queue.commit'>[1];
 }
 

@@ -12,10 +12,7 @@ type Signal = (typeof SHUTDOWN_SIGNALS)[number];
 
 /** How long the application has to exit on its own after all workers have finished. */
 const EXIT_GRACE_MS = 5000;
-/**
- * The additional time for work whose end is unknown: the cleanup of a `process.once()` listener, or the jobs of a copy
- * of 0.8.0 or older, whose default `drain_ms` this is.
- */
+/** The additional time for the cleanup of a `process.once()` listener, whose end is unknown. */
 const FOREIGN_WORK_MS = 25_000;
 const THREAD_WARNING =
   'a worker in a worker thread cannot shut down gracefully, because only the main thread receives SIGTERM and ' +
@@ -35,8 +32,6 @@ interface ShutdownRequest {
   readonly signal: Signal;
   /** True shortly after the first signal, while another signal is treated as a duplicate of the first. */
   ignoresDuplicates: boolean;
-  /** True if a copy of release 0.8.0 or older also has workers. It ends the process unless it finds a listener. */
-  readonly hasOlderCopy: boolean;
   /** True if the application has received the signal. Its listener can be gone later, as after `process.once()`. */
   isHandledByApplication: boolean;
 }
@@ -84,16 +79,12 @@ export class ShutdownSignals {
       if (!this.#shutdownRequest.ignoresDuplicates) this.#terminate(signal);
       return;
     }
-    // As PID 1, each copy keeps its listener until its own exit delay has passed, so the last copy ends the process.
-    const hasOlderCopy =
-      this.#process.pid !== 1 &&
-      this.#process.listeners(signal).some((other) => other !== this.#onSignal && isOfOlderCopy(other));
-    const request = { signal, ignoresDuplicates: true, hasOlderCopy, isHandledByApplication };
+    const request = { signal, ignoresDuplicates: true, isHandledByApplication };
     this.#shutdownRequest = request;
     afterDuplicateSignals(() => {
       request.ignoresDuplicates = false;
       // Let the OS handle the next signal, except as PID 1 of a container, for which signals have no default action.
-      if (this.#shutdownRequest === request && this.#process.pid !== 1 && !hasOlderCopy) this.#removeHandlers();
+      if (this.#shutdownRequest === request && this.#process.pid !== 1) this.#removeHandlers();
     });
     for (const listener of [...this.#listeners]) listener();
   };
@@ -107,17 +98,13 @@ export class ShutdownSignals {
     const onTimeout = () => {
       if (this.#shutdownRequest === request) this.#terminate(request.signal);
     };
-    // The older copy ends the process when its workers have finished, unless it has already found this copy's listener.
-    if (request.hasOlderCopy) this.#removeHandlers();
-    const { isHandledByApplication, hasOlderCopy, signal } = request;
+    const { isHandledByApplication, signal } = request;
     const hasLostListener = isHandledByApplication && !this.#hasApplicationListener(signal);
-    timers
-      .setTimeout(onTimeout, this.#exitGrace_ms + (hasOlderCopy || hasLostListener ? this.#foreignWork_ms : 0))
-      .unref();
+    timers.setTimeout(onTimeout, this.#exitGrace_ms + (hasLostListener ? this.#foreignWork_ms : 0)).unref();
   }
 
   #hasApplicationListener(signal: Signal): boolean {
-    const others = this.#process.listeners(signal).filter((other) => other !== this.#onSignal && !isOfOlderCopy(other));
+    const others = this.#process.listeners(signal).filter((other) => other !== this.#onSignal);
     return others.length > countSignalExitListeners(this.#process, others);
   }
 
@@ -133,11 +120,6 @@ export class ShutdownSignals {
     else if (listeners.length > 0) this.#process.emit(signal, signal);
     else this.#process.kill(pid, signal);
   }
-}
-
-/** Releases up to 0.8.0 do not mark their listener. This property name in its source survives minification. */
-function isOfOlderCopy(listener: unknown): boolean {
-  return String(listener).includes('.ignoresDuplicates');
 }
 
 /**

@@ -11,11 +11,8 @@ import { errorFromWire } from './retry-policy.js';
 const BATCH_OPERATION = OPERATIONS['queue.batch'];
 
 export interface BatchOwner {
-  /** True if the cluster is known to support batches. */
-  readonly isSupported: boolean;
   /** Called with a member that has its result or error. */
   finishMember(member: Call): void;
-  onBatchExecuted(): void;
   /** Called if the batch has failed as a whole. Returns true if its members are now queued as separate commands. */
   trySendSeparately(batch: BatchCall, error: ConcordError): boolean;
 }
@@ -62,11 +59,6 @@ export class BatchCall extends Call implements Carrier {
     return this.#members;
   }
 
-  /** True if the cluster may not support batches. The lane then sends no later command until it has the response. */
-  get isTrial(): boolean {
-    return !this.#batchOwner.isSupported;
-  }
-
   withdraw(member: Call): boolean {
     if (this.mayHaveRun) member.markDone();
     else {
@@ -106,7 +98,6 @@ export class BatchCall extends Call implements Carrier {
     for (const failure of failures) outcomes[failure[0]] = toError(failure, members);
     if (outcomes.length !== members.length)
       throw new ConcordError('INTERNAL', `node ${node} sent a malformed response to a batch of commands`);
-    this.#batchOwner.onBatchExecuted();
     // A member's `onReceipt` can abort other members, which must then count as executed.
     this.markInDoubt();
     for (let i = 0; i < members.length; i++) {

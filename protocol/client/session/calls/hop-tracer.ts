@@ -86,7 +86,6 @@ export class HopTracer {
       if (--this.#pendingTimings === 0) this.#onComplete?.();
     };
     const onResponse = (response: NodeResponse) => {
-      // A node of an earlier release rejects the `trace` admin request.
       if (response.kind === 'answer') hop.told = parseTimings(response.value);
       onDone();
     };

@@ -3,7 +3,7 @@
  * key wait here meanwhile, so they keep their order. As in an overloaded lane, job handling waits only for its own kind.
  */
 import { encode } from '../../../encoding/codec.js';
-import { ConcordError, isUnknownCommand } from '../../../errors.js';
+import { ConcordError } from '../../../errors.js';
 import { type ArgumentOf, OPERATIONS, traitsOf } from '../../../schema/operations.js';
 import { routeQueue } from '../../../schema/routing.js';
 import { chunkCountOf, JOB_CHUNK_BYTES } from '../../../schema/services/queues/job-chunks.js';
@@ -15,7 +15,6 @@ import { createRejecter } from '../calls/async-stack.js';
 import { type CommandSpec, kindOf, subjectOf } from '../calls/call.js';
 import { callError, rejectAsOverloaded, toDefiniteError, withSubject } from '../calls/call-errors.js';
 import { fullResponse } from '../calls/results.js';
-import type { Compatibility } from '../compatibility.js';
 import type { Lane } from '../lanes/lane.js';
 import { QUEUED_CALLS_MAX } from '../lanes/send-queue.js';
 import { Latch } from '../latch.js';
@@ -31,7 +30,6 @@ const ATTEMPTS_MAX = 3;
 const UPLOAD_STALL_MS = 10_000;
 
 interface UploadHost extends WindowHost {
-  readonly compatibility: Compatibility;
   readonly session: Session;
   lane(group: string): Lane;
 }
@@ -96,10 +94,8 @@ export class Uploads {
   }
 
   submit(command: Command): Promise<unknown> {
-    const { group, spec, values } = command;
-    const { timers, compatibility } = this.#host;
-    if (values.length > 0 && compatibility.findOlderNode(OPERATIONS['queue.upload'].since))
-      return Promise.reject(createUpgradeError(values));
+    const { group, spec } = command;
+    const { timers } = this.#host;
     this.#host.lane(group).flushBefore(spec.name);
     const isFull = this.#waiting.size >= QUEUED_CALLS_MAX || this.#waitingBytes >= WAITING_UPLOAD_BYTES_MAX;
     if (isFull && !spec.mustRun && !isHandling(spec)) {
@@ -201,7 +197,7 @@ export class Uploads {
     try {
       await this.#windowOf(group).run(transfers, stop, isUrgent);
     } catch (error) {
-      throw isUnknownCommand(error) ? createUpgradeError(values) : toDefiniteError(error);
+      throw toDefiniteError(error);
     }
   }
 
@@ -252,10 +248,4 @@ function isUploadLost(error: unknown): boolean {
 function createLostError(spec: CommandSpec): ConcordError {
   const problem = 'the session ended during the upload of large job data: retry the call';
   return callError('SESSION_EXPIRED', { subject: subjectOf(spec), isDefinite: true }, problem);
-}
-
-function createUpgradeError(values: readonly OutgoingValue[]): ConcordError {
-  const size = values.reduce((sum, { bytes }) => sum + bytes.length, 0);
-  const message = `storing these ${size} bytes of job data or results needs Concord 0.8.0 on all nodes: upgrade the cluster first`;
-  return new ConcordError('TOO_BIG', message);
 }

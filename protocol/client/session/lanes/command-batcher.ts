@@ -3,12 +3,11 @@
  * other command ends the open batch first, so all commands keep their order.
  */
 
-import { type ConcordError, type ErrorCode, isUnknownCommand } from '../../../errors.js';
+import type { ConcordError, ErrorCode } from '../../../errors.js';
 import type { TimerHeap } from '../../../platform/timer-heap.js';
 import { findBatchable, QUEUE_BATCH_SERVICE } from '../../../schema/services/queues/queue-batches.js';
 import { BatchCall, type BatchOwner } from '../calls/batch-call.js';
 import type { Call, CallOwner, CommandSpec } from '../calls/call.js';
-import type { Compatibility } from '../compatibility.js';
 import type { Session } from '../session.js';
 import type { IterationEnd } from './iteration-end.js';
 import type { CommandPipeline } from './pipeline.js';
@@ -17,7 +16,7 @@ const { batch_commands_max, batch_queues_max, batch_bytes_max } = QUEUE_BATCH_SE
 /** Upper bounds of the bytes that a batch needs for itself, for each command, and for each queue besides its name. */
 const OVERHEAD_BYTES = { batch: 7, command: 10, queue: 3 };
 /** Rejections of a whole batch that need not apply to each of its commands. */
-const BATCH_REJECTION_CODES: ReadonlySet<ErrorCode> = new Set(['UNKNOWN_COMMAND', 'FORBIDDEN', 'NO_SPACE', 'TOO_BIG']);
+const BATCH_REJECTION_CODES: ReadonlySet<ErrorCode> = new Set(['FORBIDDEN', 'NO_SPACE', 'TOO_BIG']);
 
 export interface BatchingLane extends CallOwner {
   /** Sends the calls in the send queue, as far as that is possible now. */
@@ -35,32 +34,23 @@ export class CommandBatcher implements BatchOwner {
   readonly #pipeline: CommandPipeline;
   readonly #session: Session;
   readonly #iterationEnd: IterationEnd;
-  readonly #compatibility: Compatibility;
   readonly #timers: TimerHeap;
   #open: OpenBatch | undefined;
   readonly #send = () => {
     if (this.close()) this.#lane.trySend();
   };
 
-  constructor(
-    lane: BatchingLane,
-    pipeline: CommandPipeline,
-    session: Session,
-    iterationEnd: IterationEnd,
-    compatibility: Compatibility,
-  ) {
+  constructor(lane: BatchingLane, pipeline: CommandPipeline, session: Session, iterationEnd: IterationEnd) {
     this.#lane = lane;
     this.#pipeline = pipeline;
     this.#session = session;
     this.#iterationEnd = iterationEnd;
-    this.#compatibility = compatibility;
     this.#timers = session.queries.timers;
   }
 
   /** Adds a new call to the open batch, or opens a batch for it. Returns false if the call must be sent alone. */
   tryAdd(call: Call, spec: CommandSpec): boolean {
     if (!this.#canBatch(call, spec)) return false;
-    if (this.#open === undefined && !this.#compatibility.mayBatch) return false;
     if (this.#open !== undefined && this.#canMix(this.#open, call) && tryAppend(this.#open, call)) return true;
     this.#send();
     const batch: OpenBatch = { calls: [], queues: [], bytes: OVERHEAD_BYTES.batch };
@@ -96,21 +86,12 @@ export class CommandBatcher implements BatchOwner {
     });
   }
 
-  get isSupported(): boolean {
-    return this.#compatibility.isBatchingConfirmed('every');
-  }
-
   finishMember(member: Call): void {
     this.#timers.clear(member);
     member.finish();
   }
 
-  onBatchExecuted(): void {
-    this.#compatibility.onBatchExecuted();
-  }
-
   trySendSeparately(batch: BatchCall, error: ConcordError): boolean {
-    if (isUnknownCommand(error)) this.#compatibility.onRejected('queue.batch');
     const { window, sendQueue } = this.#pipeline;
     // If a later command has been sent, the members would run after it.
     if (!error.definite || !BATCH_REJECTION_CODES.has(error.code) || window.next !== batch.sequence + 1) return false;
@@ -132,8 +113,7 @@ export class CommandBatcher implements BatchOwner {
       call.fence === '' &&
       call.node === '' &&
       call.tracer === undefined &&
-      this.#session.followsRedirects &&
-      !this.#compatibility.isRejected('queue.batch')
+      this.#session.followsRedirects
     );
   }
 }

@@ -31,7 +31,6 @@ import {
   isSequenceUnused,
   retryActionFor,
 } from '../calls/retry-policy.js';
-import type { Compatibility } from '../compatibility.js';
 import type { Session } from '../session.js';
 import type { CallResponse } from '../types.js';
 import { type BatchingLane, CommandBatcher } from './command-batcher.js';
@@ -66,14 +65,14 @@ export class Lane implements BatchingLane {
   /** Calls whose message is held back, because the session may have expired and the message been redelivered. */
   readonly #withheldDeliveries = new Map<Call, () => void>();
 
-  constructor(group: string, session: Session, iterationEnd: IterationEnd, compatibility: Compatibility) {
+  constructor(group: string, session: Session, iterationEnd: IterationEnd) {
     this.group = group;
     this.#session = session;
     this.#links = session.queries.links;
     this.#timers = session.queries.timers;
     this.#pipeline = new CommandPipeline(group, session, (call, error) => this.#rejectCall(call, error));
     this.#unsequenced = new UnsequencedCommands(group, this.#links, this.#timers, this.#pipeline);
-    this.#batcher = new CommandBatcher(this, this.#pipeline, session, iterationEnd, compatibility);
+    this.#batcher = new CommandBatcher(this, this.#pipeline, session, iterationEnd);
     this.#unconfirmed = new UnconfirmedOutcomes(this.#timers, {
       submit: (spec, onDone) => this.submitInternal(spec, Number.POSITIVE_INFINITY, onDone),
       confirmationOf: (sequence) =>

@@ -6,7 +6,6 @@ import { CallbackTimer, type TimerHeap } from '../../../platform/timer-heap.js';
 import type { BudgetVisitor } from '../../../util/budget-visitor.js';
 import type { Link } from '../../links/link.js';
 import type { SendBlocker } from '../../links/links.js';
-import { BatchCall } from '../calls/batch-call.js';
 import type { Call, CallKind } from '../calls/call.js';
 import { callError } from '../calls/call-errors.js';
 import type { Session } from '../session.js';
@@ -57,8 +56,6 @@ export class CommandPipeline {
   #nextSequenceToSend = 1;
   /** A call that was sent to a node that may not be the leader. Nothing else is sent until its response arrives. */
   #leaderProbe: Call | undefined;
-  /** A batch that the cluster may not support. New calls wait for its response, so its members can be resent in order. */
-  #trialBatch: Call | undefined;
   readonly #barrierTimer = new CallbackTimer(() => this.#onBarrierTimeout());
   readonly #onDrain = () => this.wake();
 
@@ -129,7 +126,6 @@ export class CommandPipeline {
   }
 
   get canSendAfterBackoff(): boolean {
-    if (this.#trialBatch?.stage === 'numbered') return false;
     return this.#leaderProbe === undefined && this.route.leader?.isUp === true && this.#clientSession.canSend();
   }
 
@@ -258,7 +254,7 @@ export class CommandPipeline {
       // An attempt in flight behind a refused one will fail too, and only its response shows that it did not run.
       if (call !== undefined) return call.isInFlight || !this.#fitsFlow(call) ? undefined : call;
     }
-    return this.#trialBatch?.stage === 'numbered' ? undefined : this.#nextNewCall();
+    return this.#nextNewCall();
   }
 
   #nextNewCall(): Call | undefined {
@@ -304,7 +300,6 @@ export class CommandPipeline {
       this.window.add(call);
       this.#newestSentByKind.set(call.kind, call);
       this.sendQueue.remove(call);
-      if (call instanceof BatchCall && call.isTrial) this.#trialBatch = call;
     }
     this.window.responses.onSent(call);
     if (!this.#resends.delete(call)) this.#nextSequenceToSend = call.sequence + 1;

@@ -39,7 +39,7 @@ export class WaitVerifier implements LinksWatcher {
     const batches = new Map<string, Wait[]>();
     for (const wait of this.#listWaits()) {
       const { link, group, session, type } = wait;
-      if (link.isUp && link.hasFeature('waits') && wait.isUnchanged())
+      if (link.isUp && wait.isUnchanged())
         getOrInsert(batches, `${link.node} ${group} ${session} ${type}`, () => []).push(wait);
     }
     for (const waits of batches.values()) while (waits.length > 0) verify(waits.splice(0, VERIFIED_WAITS_MAX));

@@ -89,7 +89,6 @@ export const DELIVERY_OPERATIONS = {
   'queue.take': command(19, {
     reservesMessages: true,
     needsKeepalive: true,
-    keepsFallback: true,
     lasting: ['wait'],
     since: 2,
     ...WRITES_QUEUE,
@@ -258,7 +257,6 @@ export const DELIVERY_OPERATIONS = {
     text: (_, queue) => `${queuePrefix(queue)}queue.deliverable`,
   }),
   'queue.missing': read(141, {
-    keepsFallback: true,
     since: 4,
     // This read needs write permission, so that a worker that has lost it learns that its messages are lost too.
     ...WRITES_QUEUE,

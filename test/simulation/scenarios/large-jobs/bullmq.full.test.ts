@@ -96,16 +96,6 @@ describe('chunked values in the BullMQ backend', () => {
     expect((await cluster.result(queue.getJob('a')))?.returnvalue).to.equal('new');
   });
 
-  it('fails a job on an older cluster only if its large result would be stored', async () => {
-    const removed = await add('a', 1, { removeOnComplete: true });
-    await add('b', 1);
-    beforeTransfer(() => Promise.reject(new ConcordError('UNKNOWN_COMMAND')));
-    work(async () => LARGE);
-    await cluster.advance(LOCK_MS);
-    expect(await cluster.result(removed.getState())).to.equal('unknown');
-    expect((await cluster.result(queue.getJob('b')))?.failedReason).to.include('needs Concord 0.8.0 on all nodes');
-  });
-
   it('fails waitUntilFinished() if the result is gone before its download', async () => {
     const events = new bullmq.QueueEvents('media', OPTIONS).on('error', ({ message }) => errors.push(message));
     await cluster.result(events.waitUntilReady());

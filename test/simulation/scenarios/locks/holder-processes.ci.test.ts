@@ -3,7 +3,6 @@ import { expect } from 'chai';
 import { RULES_V8 } from '../../../../node/engine/rules.js';
 import { type LockReader, readLock } from '../../../../protocol/client/locks/lock-details.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
-import { ConcordError } from '../../../../protocol/errors.js';
 import { SimulatedCluster } from '../../cluster/cluster.js';
 import { makeLeader, STEP_TIMEOUT_MS } from '../scenario-helpers.js';
 
@@ -62,13 +61,4 @@ describe("the processes of a lock's holders", () => {
     const a = await hold('a');
     expect(await listHolders(a.read.bind(a))).to.deep.equal([['api', null, null]]);
   });
-
-  for (const code of ['UNKNOWN_COMMAND', 'FORBIDDEN'] as const)
-    it(`lists holders without processes if a node of an earlier release responds with ${code}`, async () => {
-      await start();
-      const a = await hold('a');
-      const read: LockReader = (name, argument) =>
-        name === 'lock.find' ? a.read(name, argument) : Promise.reject(new ConcordError(code));
-      expect(await listHolders(read)).to.deep.equal([['api', null, null]]);
-    });
 });

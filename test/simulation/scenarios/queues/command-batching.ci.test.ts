@@ -192,12 +192,4 @@ describe('client batching of queue commands', () => {
     expect(await outcomesOf(produce(1), produce(2))).to.deep.equal([3, 4]);
     expect(await cluster.result(consumed)).to.have.lengthOf(1);
   });
-
-  it('sends each call alone while a member runs release 0.2.0', async () => {
-    await start(() => patch(cluster.machine('n3'), { entriesVersion: 3 }));
-    // The simulated member reports its old version only to its peers, so it still offers batches to the client.
-    const calls = [produce(1), produce(2), produce(3, { node: 'n1' }), produce(4), produce(5)];
-    expect(await outcomesOf(...calls)).to.deep.equal([1, 2, 3, 4, 5]);
-    expect(queueEntries()).not.to.include('queue.batch');
-  });
 });

@@ -1,5 +1,4 @@
 /** Tests that a misplaced argument never loses data silently, and that the calls of earlier releases still work. */
-import { basename } from 'node:path';
 import { expect } from 'chai';
 import type { Cluster, Message, Queue } from '../../../../protocol/client/types.js';
 import { untyped } from '../../../support/client/untyped.js';
@@ -93,12 +92,11 @@ describe('misplaced arguments', () => {
     expect((await run(files.stat('b')))?.contentType).to.equal('text/plain');
   });
 
-  it('passes the index only to a `dedup` function that expects it', async () => {
+  it('passes the body and the index to a `dedup` function', async () => {
     const paths = client.queue<string>(name);
     const duplicatesFor = async (dedup: (body: string, index: number) => string) =>
       (await run(paths.produceMany(['in/a', 'in/a'], { dedup }))).map(({ duplicate }) => duplicate);
-    expect(await duplicatesFor(untyped(basename))).to.deep.equal([false, true]);
-    expect(await duplicatesFor(untyped((body: string, prefix = 'p') => prefix + body))).to.deep.equal([false, true]);
+    expect(await duplicatesFor((body) => body)).to.deep.equal([false, true]);
     expect(await duplicatesFor((body, index) => body + index)).to.deep.equal([false, false]);
   });
 });

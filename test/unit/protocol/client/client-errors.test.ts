@@ -4,6 +4,7 @@ import { afterEach, beforeEach, describe, it } from 'mocha';
 import { type Cluster, type ConcordError, type ConnectOptions, connect } from '../../../../protocol/client/index.js';
 import type { Network } from '../../../../protocol/platform/env.js';
 import { OPERATIONS } from '../../../../protocol/schema/operations.js';
+import { JOB_CHUNK_SERVICE } from '../../../../protocol/schema/services/queues/job-chunks.js';
 import { decodeEnvelope } from '../../../../protocol/wire/envelope.js';
 import { FakeCluster } from '../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../support/client/fake-env.js';
@@ -126,6 +127,8 @@ describe('client errors', () => {
     const leader = fake.node('n1');
     leader.intercept = (message) => message.kind === 'command';
     const abandoned = errorOf(enqueue('abandoned', 500));
+    // Calls of one iteration would share a batch.
+    await env.pass(1);
     const laterCall = cluster.queue().enqueue('kept', { timeout_ms: 20_000 });
     expect(await abandoned).to.include({ code: 'TIMEOUT', definite: false });
     leader.intercept = () => false;
@@ -146,6 +149,7 @@ describe('client errors', () => {
       return true;
     };
     const rejection = errorOf(enqueue('no room'));
+    await env.pass(0);
     const next = enqueue('next');
     expect(await rejection).to.include({ code: 'NO_SPACE', definite: true });
     await env.result(next);
@@ -242,7 +246,9 @@ describe('client errors', () => {
     const start_ms = env.scheduler.now();
     expect(await errorOf(cluster.queue().enqueue(undefined))).to.include({ code: 'INVALID', definite: true });
     expect(await errorOf(cluster.queue().enqueue(new Map()))).to.include({ code: 'INVALID', definite: true });
-    expect(await errorOf(cluster.queue().enqueue(Buffer.alloc(1_000_001)))).to.include({ definite: true });
+    expect(
+      await errorOf(cluster.queue().enqueue(Buffer.alloc(JOB_CHUNK_SERVICE.limits.chunked_value_bytes_max.value + 1))),
+    ).to.include({ definite: true });
     expect(await errorOf(cluster.queue().enqueue(1, { timeout_ms: 0 }))).to.include({
       code: 'INVALID',
       definite: true,

@@ -81,7 +81,8 @@ describe('an unknown option or a surplus argument', () => {
       ...named('keys bodies children argument', []),
       ...{ cluster, message, source: Buffer.from('a'), mode: 's', root: { queue: 'a', body: 1 }, spec: {} },
     };
-    await env.pass(100);
+    // The worker subscribes to removals once its handler has run for 200 ms.
+    await env.pass(300);
   });
 
   after(async () => {

@@ -60,7 +60,6 @@ describe('the `doctor` report on certificate authorities', () => {
     const { findings, notes } = buildAuthorityReport({
       nodes,
       users: createUserSecrets(secrets),
-      hasCaIds: true,
       currentCaId,
       nextCaId,
     });

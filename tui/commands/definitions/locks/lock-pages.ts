@@ -1,5 +1,5 @@
 /** Reads locks from the cluster, page by page, and decodes the results. */
-import { type LockDetails, readLock, tryNextPage } from '../../../../protocol/client/locks/lock-details.js';
+import { type LockDetails, readLock } from '../../../../protocol/client/locks/lock-details.js';
 import type { CallOptions, CallResponse, Cluster, LockMode } from '../../../../protocol/client/types.js';
 import { ConcordError } from '../../../../protocol/errors.js';
 import type { ResultOf } from '../../../../protocol/schema/operations.js';
@@ -55,8 +55,7 @@ async function collectPages<R>(
   let receipt = first;
   const rows = [...(first.value as R[])];
   for (let length = rows.length; length === PAGE_ROWS_MAX; ) {
-    const next = await tryNextPage(fetchNext(rows));
-    if (next === null) break;
+    const next = await fetchNext(rows);
     receipt = next;
     length = (next.value as R[]).length;
     rows.push(...(next.value as R[]));

@@ -359,18 +359,16 @@ describe('client file storage', () => {
 
   it('fails with the error of a source stream that failed before reading began', async () => {
     const stream = new Readable({ read() {} });
-    const stored = cluster.files.put('a', stream);
+    const failure = cluster.files.put('a', stream).catch((error: Error) => error.message);
+    // `put` starts to read only in a later tick.
     stream.destroy(new Error('the tape is torn'));
-    // The cluster has not responded yet, so the client is not reading the stream.
     await sleep(1);
-    expect((await errorOf(stored)).message).to.equal('the tape is torn');
+    expect(await env.result(failure)).to.equal('the tape is torn');
   });
 
-  describe('append on nodes that support server-side appends', () => {
-    beforeEach(async () => {
-      files.enableAppends();
-      await env.result(cluster.close());
-      cluster = await env.result(connect({ nodes: fake.addresses, env }));
+  describe('an append that the nodes stage', () => {
+    beforeEach(() => {
+      files.stagesAppends = true;
     });
 
     const append = (text: string, options = {}) => cluster.files.append('log', Buffer.from(text), options);
@@ -421,7 +419,7 @@ describe('client file storage', () => {
     });
   });
 
-  describe('append on nodes without server-side appends', () => {
+  describe('an append that the nodes cannot stage', () => {
     it('sends only the new bytes, the last chunk and the index', async () => {
       const whole = pseudoRandomBytes(3 * CHUNK_BYTES + 100);
       const parts = [

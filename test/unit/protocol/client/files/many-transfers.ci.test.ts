@@ -25,7 +25,7 @@ describe('the limits of file transfers', function () {
   beforeEach(async () => {
     env = new FakeEnv(7);
     fake = new FakeCluster(env);
-    new FakeFiles(fake).enableAppends();
+    new FakeFiles(fake).stagesAppends = true;
     cluster = await env.result(connect({ nodes: fake.addresses, env }));
     await env.result(cluster.files.put('kept', Buffer.from('original')));
   });

@@ -63,10 +63,4 @@ describe('the request gate of a connection', () => {
     gate.serve();
     expect(reservations).to.deep.equal([500_000 + SHARE]);
   });
-
-  it('sends no reservation to a node of an earlier release', () => {
-    open(Number.POSITIVE_INFINITY);
-    for (let i = 0; i < 100; i++) request('add', 900_000);
-    expect([sent.length, reservations]).to.deep.equal([100, []]);
-  });
 });

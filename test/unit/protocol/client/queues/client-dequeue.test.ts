@@ -3,9 +3,7 @@
  * stays in the queue.
  */
 import { expect } from 'chai';
-import { NEWEST_ENTRY_VERSION } from '../../../../../node/raft/entry-batch.js';
 import { type Cluster, connect } from '../../../../../protocol/client/index.js';
-import { OPERATIONS } from '../../../../../protocol/schema/operations.js';
 import { FakeCluster } from '../../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../../support/client/fake-env.js';
 import { acceptedValues, messagesOf } from '../../../../support/client/queue-state.js';
@@ -114,18 +112,5 @@ describe('client dequeue', () => {
     expect(message?.body).to.equal('job');
     await env.result(cluster.close());
     expect([unconfirmedCount(), queueLength()]).to.deep.equal([0, 0]);
-  });
-
-  it('falls back to `queue.dequeue` if the cluster does not support `queue.take`', async () => {
-    const { s0 } = fake.groups;
-    s0.entryVersion = OPERATIONS['queue.take'].since - 1;
-    expect((await env.result(cluster.queue().dequeue()))?.body).to.equal('job');
-    expect(await env.result(cluster.queue().dequeue())).to.equal(undefined);
-    expect(runCount('queue.dequeue')).to.equal(2);
-    expect(runCount('queue.take'), 'the unsupported operation is tried only once').to.equal(1);
-    s0.entryVersion = NEWEST_ENTRY_VERSION;
-    await env.pass(10_000);
-    await env.result(cluster.queue().dequeue());
-    expect(runCount('queue.take'), 'the operation is retried later, in case the cluster was upgraded').to.equal(2);
   });
 });

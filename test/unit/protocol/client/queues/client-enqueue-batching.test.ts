@@ -1,7 +1,7 @@
 /** Tests that enqueues made in the same tick are batched, and that each has the same guarantees as a single enqueue. */
 import { expect } from 'chai';
 import { afterEach, beforeEach, describe, it } from 'mocha';
-import { type Cluster, type ConcordError, connect, type ErrorCode } from '../../../../../protocol/client/index.js';
+import { type Cluster, type ConcordError, connect } from '../../../../../protocol/client/index.js';
 import { FakeCluster } from '../../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../../support/client/fake-env.js';
 import { acceptedValues, queuedValues } from '../../../../support/client/queue-state.js';
@@ -24,15 +24,12 @@ describe('client batching of enqueues in the same tick', () => {
   const enqueueAll = (...values: unknown[]) => Promise.all(values.map(enqueue));
   /** Lists the queue commands that ran, excluding the library's internal commands. */
   const queueCommands = () => fake.groups.s0.executedNames.filter((name) => name?.startsWith('queue.'));
-  const rejectBatchesWith = (code: ErrorCode | undefined) => {
-    fake.groups.s0.rejectWith = (name) => (name === 'queue.produce' ? code : undefined);
-  };
 
   it('sends one command, and returns the IDs in call order', async () => {
     expect(await env.result(enqueueAll('a', 'b', 'c'))).to.deep.equal([1, 2, 3]);
     expect(await env.result(enqueue('d'))).to.equal(4);
     expect(queuedValues(fake.groups.s0)).to.deep.equal(['a', 'b', 'c', 'd']);
-    expect(queueCommands()).to.deep.equal(['queue.produce', 'queue.enqueue']);
+    expect(queueCommands()).to.deep.equal(['queue.enqueue_many', 'queue.enqueue']);
   });
 
   it('preserves the order relative to other commands', async () => {
@@ -41,38 +38,18 @@ describe('client batching of enqueues in the same tick', () => {
     await env.result(Promise.all(calls));
     expect(acceptedValues(fake.groups.s0)).to.deep.equal([1, 2, 3, 4, 5]);
     const laterCommands = ['queue.enqueue', 'queue.enqueue', 'queue.take', 'queue.enqueue'];
-    expect(queueCommands()).to.deep.equal(['queue.produce', ...laterCommands]);
+    expect(queueCommands()).to.deep.equal(['queue.enqueue_many', ...laterCommands]);
   });
 
   it('splits a batch at the count and byte limits', async () => {
     const large = 'x'.repeat(40_000);
     await env.result(enqueueAll(...new Array(2500).fill(0), large, large, 'x'.repeat(100_000)));
     expect(queuedValues(fake.groups.s0)).to.have.length(2503);
-    expect(queueCommands()).to.deep.equal([...new Array(3).fill('queue.produce'), 'queue.enqueue', 'queue.enqueue']);
-  });
-
-  it('falls back to single enqueues if the whole batch does not fit or the nodes do not support batches', async () => {
-    for (const code of ['QUEUE_FULL', 'UNKNOWN_COMMAND'] as const) {
-      rejectBatchesWith(code);
-      fake.groups.s0.executedCommands.length = 0;
-      await env.result(enqueueAll('a', 'b'));
-      expect(queueCommands(), code).to.deep.equal(['queue.produce', 'queue.enqueue', 'queue.enqueue']);
-    }
-    rejectBatchesWith(undefined);
-    for (const expected of [['queue.enqueue', 'queue.enqueue'], ['queue.produce']]) {
-      fake.groups.s0.executedCommands.length = 0;
-      await env.result(enqueueAll('a', 'b'));
-      expect(queueCommands()).to.deep.equal(expected);
-      await env.pass(10_000);
-    }
-  });
-
-  it('fails the enqueues of a rejected batch instead of retrying them if a later command to the queue was already sent', async () => {
-    rejectBatchesWith('QUEUE_FULL');
-    const batch = ['a', 'b'].map((value) => env.failure<ConcordError>(enqueue(value)));
-    await env.result(cluster.queue().enqueue('c', {}));
-    expect((await Promise.all(batch)).map(({ code }) => code)).to.deep.equal(['QUEUE_FULL', 'QUEUE_FULL']);
-    expect(queuedValues(fake.groups.s0)).to.deep.equal(['c']);
+    expect(queueCommands()).to.deep.equal([
+      ...new Array(3).fill('queue.enqueue_many'),
+      'queue.enqueue',
+      'queue.enqueue',
+    ]);
   });
 
   it('fails each enqueue with its own error, which shows whether it may have taken effect', async () => {

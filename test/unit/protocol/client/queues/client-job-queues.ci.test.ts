@@ -1,7 +1,6 @@
 /** Tests job queues in the client library: message acknowledgement, and workers that never lose a message. */
 import { once } from 'node:events';
 import { expect } from 'chai';
-import { NEWEST_ENTRY_VERSION } from '../../../../../node/raft/entry-batch.js';
 import { type Cluster, connect } from '../../../../../protocol/client/index.js';
 import type { Task, WorkFailure } from '../../../../../protocol/client/types.js';
 import { decode } from '../../../../../protocol/encoding/codec.js';
@@ -96,7 +95,7 @@ describe('client job queues', () => {
       const messages = await env.result(jobs.consume({ n: 2 }));
       const acks = messages.map((message) => message.ack());
       await env.result(Promise.all([...acks, jobs.consume()]));
-      expect(queueCommands()).to.deep.equal(['queue.produce', 'queue.consume', 'queue.ack', 'queue.consume']);
+      expect(queueCommands()).to.deep.equal(['queue.produce', 'queue.work', 'queue.ack', 'queue.work']);
     });
 
     it('returns a separate result for each acknowledgement in a batch', async () => {
@@ -117,7 +116,7 @@ describe('client job queues', () => {
       await produce('a');
       const controller = new AbortController();
       const call = env.failure(cluster.queue('jobs').consume({ signal: controller.signal }));
-      await env.until(() => argumentsOf('queue.consume').length === 1);
+      await env.until(() => argumentsOf('queue.work').length === 1);
       expect(messageStates()).to.deep.equal(['taken']);
       controller.abort();
       expect(await call).to.include({ code: 'CANCELLED' });
@@ -218,7 +217,7 @@ describe('client job queues', () => {
       await produce(...Array.from({ length: 100 }, (_, i) => `${i}`));
       const { progress } = await runWorker(100, () => {}, 50);
       expect(progress.done).to.equal(100);
-      expect(argumentsOf('queue.consume').length).to.be.at.most(4);
+      expect(argumentsOf('queue.work').length).to.be.at.most(4);
       expect(argumentsOf('queue.ack').length).to.be.at.most(4);
     });
 
@@ -330,7 +329,7 @@ describe('client job queues', () => {
       expect(failures[0]?.outcome).to.deep.equal({ state: 'delayed', again_ms: 1000 });
     });
 
-    it('sends a failure reason for any thrown value, and falls back to a nack for older nodes', async () => {
+    it('sends a failure reason for any thrown value', async () => {
       const thrown = [new Error('no such file'), 'gone', { message: 7 }, Object.create(null), null];
       await produce(...thrown.map((_, i) => `${i}`));
       const once = (_: ResizeJob, { id, deliveries }: Task<ResizeJob>) => {
@@ -349,12 +348,6 @@ describe('client job queues', () => {
         [4, '[Object: null prototype] {}', ''],
       ]);
       expect(argumentsOf('queue.nack')).to.deep.equal([[5, 1, null, false]]);
-      fake.groups.s0.entryVersion = OPERATIONS['queue.fail'].since - 1;
-      await produce('old');
-      await runWorker(2, (_, { deliveries }) => {
-        if (deliveries === 1) throw new Error('no such file');
-      });
-      expect(argumentsOf('queue.nack').at(-1)).to.deep.equal([6, 1, null, false]);
     });
 
     it('lets the handler reject a message explicitly', async () => {
@@ -636,7 +629,7 @@ describe('client job queues', () => {
     });
 
     it('fails immediately if the cluster rejects its consume with a permanent error', async () => {
-      fake.groups.s0.rejectWith = (name) => (name === 'queue.work' || name === 'queue.consume' ? 'INVALID' : undefined);
+      fake.groups.s0.rejectWith = (name) => (name === 'queue.work' ? 'INVALID' : undefined);
       expect(await env.failure(cluster.queue('jobs').work(() => {}))).to.include({ code: 'INVALID' });
     });
 
@@ -650,18 +643,6 @@ describe('client job queues', () => {
         .work(() => controller.abort(), { signal: controller.signal, ...nullCallbacks });
       expect(await env.result(workerDone)).to.include({ done: 1 });
       await env.result(longTimeoutClient.close());
-    });
-
-    it('retries while a cluster that is being upgraded does not know the consume command', async () => {
-      await produce('a');
-      const { s0 } = fake.groups;
-      s0.entryVersion = OPERATIONS['queue.consume'].since - 1;
-      env.externalScheduler.after(3000, () => {
-        s0.entryVersion = NEWEST_ENTRY_VERSION;
-      });
-      const { progress, failures } = await runWorker(1, () => {});
-      expect(progress.done).to.equal(1);
-      expect(failures[0]?.error).to.include({ code: 'UNKNOWN_COMMAND' });
     });
   });
 

@@ -63,18 +63,6 @@ describe('client: queue administration', () => {
     });
   });
 
-  it('works with nodes of an earlier release, except for error stack traces', async () => {
-    const { queue, produce, consume, ask, useOldRelease } = createQueueAdmin();
-    produce('a');
-    produce('b');
-    consume(WORKER_A);
-    ask(WORKER_A, 'queue.reject', [1, 1, 'no picture']);
-    useOldRelease();
-    expect(await queue.counts()).to.include({ ready: 1, dead: 1 });
-    expect(await queue.settings()).to.include({ concurrency: 0, max_deliver: 5 });
-    expect((await queue.dead()).map(({ reason, stack }) => [reason, stack])).to.deep.equal([['no picture', '']]);
-  });
-
   it('peeks at messages in delivery order, optionally after a given message', async () => {
     const { queue, produce } = createQueueAdmin();
     for (const priority of [4, 9, 4]) produce({ priority }, { priority });

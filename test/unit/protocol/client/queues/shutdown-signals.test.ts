@@ -159,29 +159,4 @@ describe('graceful shutdown of a process with workers', () => {
       Reflect.deleteProperty(globalThis, emitter);
     }
   });
-
-  describe('beside a copy of release 0.8.0', () => {
-    /** Adds the listener of that release, which removes itself before the copy's workers have finished. */
-    function withOlderCopy(): FakeProcess {
-      const process = new FakeProcess();
-      const request = { ignoresDuplicates: true };
-      const listener = () => request.ignoresDuplicates && queueMicrotask(() => process.off('SIGTERM', listener));
-      return process.on('SIGTERM', listener);
-    }
-
-    it("ends the process only after the time that the copy's workers can need", async () => {
-      expect(await terminateIdle(withOlderCopy(), 60_000)).to.deep.equal([]);
-      expect(await terminateIdle(withOlderCopy(), 0)).to.deep.equal([7]);
-    });
-
-    it('keeps a listener until its workers have finished, so that the copy does not end the process', async () => {
-      const process = withOlderCopy();
-      const finished = new ShutdownSignals(process).listen(() => {});
-      process.emit('SIGTERM', 'SIGTERM');
-      await waitForSignalDebounce();
-      expect(process.listenerCount('SIGTERM')).to.equal(1);
-      finished();
-      expect(process.listenerCount('SIGTERM')).to.equal(0);
-    });
-  });
 });

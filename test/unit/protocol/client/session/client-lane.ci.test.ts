@@ -5,6 +5,7 @@
 import { expect } from 'chai';
 import { afterEach, beforeEach, describe, it } from 'mocha';
 import { type Cluster, type ConnectOptions, connect } from '../../../../../protocol/client/index.js';
+import { encode } from '../../../../../protocol/encoding/codec.js';
 import type { WireMessage } from '../../../../../protocol/wire/messages.js';
 import { FakeCluster } from '../../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../../support/client/fake-env.js';
@@ -23,8 +24,8 @@ describe('client command ordering and retries', () => {
     await env.until(() => cluster.members.every((member) => member.connected));
   }
 
-  // Passing options disables batching, so each enqueue is a separate command.
-  const enqueue = (value: unknown) => cluster.queue().enqueue(value, {});
+  // `command` never batches, so each enqueue is a separate command.
+  const enqueue = async (body: unknown) => (await cluster.command('queue.enqueue', [encode(body)])).value;
   const enqueueAll = (values: readonly unknown[]) => Promise.all(values.map(enqueue));
   const commandsAt = (id: string) =>
     fake.node(id).received.filter((message: WireMessage) => message.kind === 'command');

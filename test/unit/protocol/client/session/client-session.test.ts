@@ -5,6 +5,7 @@
 import { expect } from 'chai';
 import { afterEach, beforeEach, describe, it } from 'mocha';
 import { type Cluster, type ConcordError, type ConnectOptions, connect } from '../../../../../protocol/client/index.js';
+import { encode } from '../../../../../protocol/encoding/codec.js';
 import { FakeCluster } from '../../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../../support/client/fake-env.js';
 import { acceptedValues, queuedValues } from '../../../../support/client/queue-state.js';
@@ -18,8 +19,8 @@ describe('the client session', () => {
     cluster = await env.result(connect({ nodes: fake.addresses, env, clientId: 'tester', ...options }));
   }
 
-  // Passing options disables batching, so each enqueue is a separate command.
-  const enqueue = (value: unknown) => cluster.queue().enqueue(value, {});
+  // `command` never batches, so each enqueue is a separate command.
+  const enqueue = async (body: unknown) => (await cluster.command('queue.enqueue', [encode(body)])).value;
   const keepaliveCount = () =>
     fake.nodes.flatMap(({ received }) => received.filter(({ kind }) => kind === 'keepalive')).length;
 

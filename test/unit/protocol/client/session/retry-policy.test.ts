@@ -25,8 +25,8 @@ describe('a FORBIDDEN failure', () => {
 describe('an UNKNOWN_COMMAND failure', () => {
   const messageFor = (message: string) => errorFromWire('UNKNOWN_COMMAND', message, {}).message;
 
-  it('recommends an upgrade instead of repeating the generic message of release 0.2.0', () => {
-    expect(messageFor('The node does not know this command, or a member does not.')).to.contain('upgrade all nodes');
+  it('recommends an upgrade instead of repeating the generic message', () => {
+    expect(messageFor('')).to.contain('upgrade all nodes');
   });
 
   it('keeps a message that names the outdated node', () => {

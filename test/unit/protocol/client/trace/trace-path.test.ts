@@ -190,7 +190,7 @@ describe('critical path of a traced call', () => {
     expect(formatWaitSpans(buildCallPath([request], 10))).to.deep.equal(['member n3 0-10']);
   });
 
-  it('shows a single span for a node of an earlier release', () => {
+  it('shows a single span if the node reports no timings', () => {
     expect(formatWaitSpans(buildCallPath([createHop({ sent: 1, answered: 9, index: 5 })], 10))).to.deep.equal([
       'work client 0-1',
       'member n1 1-9',
