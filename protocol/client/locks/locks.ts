@@ -1,20 +1,24 @@
 /** A client's lock and semaphore service: creates owners, tracks their holds and dispatches lock events. */
 
 import { ConcordError } from '../../errors.js';
-import { checkFunction, throwInvalid } from '../session/arguments.js';
+import { COORDINATION_DESTINATION } from '../../schema/routing.js';
+import { type LockModeNumber, lockModeName } from '../../schema/services/locks.js';
+import { checkFunction, checkName, throwInvalid } from '../session/arguments.js';
+import { fullResponse } from '../session/calls/results.js';
 import type { ClientService, ClusterConnection } from '../session/connection.js';
 import { registerListener } from '../session/listeners.js';
 import { withSurplus } from '../session/option-names.js';
+import type { CallOptions } from '../session/types.js';
 import { PERMISSION_LOST_REASON } from './hold-state.js';
+import { type LockReader, readLock } from './lock-details.js';
 import { LockEventPoller } from './lock-event-poller.js';
 import { LockHandle, type LockHold } from './lock-handle.js';
-import { readHolders } from './lock-holders.js';
 import { ClientLockOwner, END_REASONS } from './lock-owner.js';
 import { LOCK_OPTIONS } from './options.js';
 import { createSemaphore } from './semaphore.js';
 import type { Semaphore } from './semaphore-types.js';
 import { type HoldHandle, SessionHolds } from './session-holds.js';
-import type { AcquireOptions, Lock, LockContext, LockEvent, LockList, NamedLock } from './types.js';
+import type { AcquireOptions, Lock, LockContext, LockEvent, LockHolder, LockList, NamedLock } from './types.js';
 
 // Capture `queueMicrotask` now, because an application's tests may replace the global with a fake.
 const { queueMicrotask } = globalThis;
@@ -231,4 +235,23 @@ async function releaseAfterRun(lock: Lock, options: LockRequestOptions | undefin
     if (cause !== undefined && cause !== error) error.cause = cause;
     throw error;
   }
+}
+
+async function readHolders(connection: ClusterConnection, name: string, options?: CallOptions): Promise<LockHolder[]> {
+  const remainingOptions = connection.compatibility.startDeadline(LOCK_OPTIONS.holders.check(options));
+  const read: LockReader = (operation, argument) =>
+    connection.readAt(COORDINATION_DESTINATION, operation, argument, remainingOptions(), fullResponse);
+  const { value: lock } = await readLock(read, checkName('the lock name', name));
+  if (lock === null) return [];
+  return lock.holders.map(({ client, host, pid, session, owner, mode, age, note }) => ({
+    clientId: client,
+    host,
+    pid,
+    session,
+    owner,
+    mode: lockModeName(mode as LockModeNumber),
+    token: lock.token,
+    held_ms: age,
+    note: note ?? '',
+  }));
 }

@@ -1,5 +1,5 @@
 /** The option names of lock and election calls. */
-import { CALL_KEYS, callOptionNames, type KeysOf, noOptions, OptionNames } from '../session/option-names.js';
+import { CALL_KEYS, callOptionNames, type KeysOf, noOptions, OptionNames, WAIT_KEYS } from '../session/option-names.js';
 import type { CampaignOptions, ElectionRunOptions } from './election-types.js';
 import type { AcquireOptions } from './types.js';
 
@@ -14,7 +14,6 @@ const ACQUIRE_KEYS: KeysOf<AcquireOptions & { context: unknown }> = {
   onError: true,
   ...CALL_KEYS,
 };
-export const WAIT_KEYS = { wait_ms: true, onError: true, ...CALL_KEYS } as const;
 /** The aliases of every call that waits for other holders. `timeout_ms` does not limit that wait. */
 export const WAIT_ALIASES = { timeout: 'wait_ms' };
 const ACQUIRE_ALIASES = { ...WAIT_ALIASES, ttl: 'hold_ms', duration: 'hold_ms', expire: 'hold_ms' };

@@ -12,11 +12,11 @@ import {
   tryAsync,
 } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
-import { callOptionNames, OptionNames } from '../session/option-names.js';
+import { callOptionNames, OptionNames, WAIT_KEYS } from '../session/option-names.js';
 import type { CallOptions } from '../session/types.js';
 import { WAIT_MS } from './defaults.js';
 import { HoldState } from './hold-state.js';
-import { LOCK_OPTIONS, WAIT_ALIASES, WAIT_KEYS } from './options.js';
+import { LOCK_OPTIONS, WAIT_ALIASES } from './options.js';
 import type { Permits, Semaphore } from './semaphore-types.js';
 import type { HoldHandle, SessionHolds } from './session-holds.js';
 

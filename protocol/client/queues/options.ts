@@ -9,6 +9,7 @@ import {
   noOptions,
   OptionNames,
   valueOrOmit,
+  WAIT_KEYS,
 } from '../session/option-names.js';
 import { optionKeysOf } from '../session/params.js';
 import { JOB_OPTION_KEYS } from './job-options.js';
@@ -67,7 +68,6 @@ const ENQUEUE_ALIASES = Object.fromEntries([
   ]),
 ]);
 
-const WAIT_KEYS = { wait_ms: true, onError: true, ...CALL_KEYS } as const;
 const RESULT_ALIASES = { ttl: 'wait_ms', timeout: 'wait_ms or timeout_ms' };
 const CONSUME_KEYS: KeysOf<ConsumeOptions> = { n: true, visibility_ms: true, ...WAIT_KEYS };
 const COUNT_ALIASES = { count: 'n', limit: 'n', max: 'n' };

@@ -7,18 +7,20 @@ import { checkJobValueSize } from '../../schema/job-results.js';
 import { type ArgumentOf, DEFAULT_QUEUE } from '../../schema/operations.js';
 import { fromPairs } from '../../schema/primitives/named-values.js';
 import { type RequestDestination, routeQueue } from '../../schema/routing.js';
+import { QUEUE_SERVICE } from '../../schema/services/queues/queues.js';
 import {
   checkFunction,
   checkName,
   checkOptions,
   checkWaitMs,
+  describeValue,
   throwInvalid,
   timeoutWithWait,
   tryAsync,
 } from '../session/arguments.js';
 import { responseNumber, responseValue } from '../session/calls/results.js';
 import type { ClusterConnection } from '../session/connection.js';
-import { createCallEncoder } from '../session/input-limits.js';
+import { createCallEncoder, takeItems } from '../session/input-limits.js';
 import { withSurplus } from '../session/option-names.js';
 import type { CallOptions, CallResponse, LongRunningOptions } from '../session/types.js';
 import { checkMessageCount, checkVisibility } from './arguments.js';
@@ -31,7 +33,6 @@ import { JobEventSubscription } from './events/job-events.js';
 import { getJobResult } from './events/job-results.js';
 import type { ChildJob } from './flows/child-job.js';
 import { listChildren } from './flows/flows.js';
-import { listBodies } from './job-arguments.js';
 import { encodeJob, resolveJobOptions } from './job-options.js';
 import { copyReference, JobResolver } from './job-references.js';
 import { traceReceive } from './job-spans.js';
@@ -358,4 +359,19 @@ function decodeDequeued<Job>({ value, node }: CallResponse): { id: number; body:
   if (typeof id !== 'number' || !Buffer.isBuffer(body))
     throw new ConcordError('INTERNAL', `node ${node} sent a malformed response to a dequeue request`);
   return { id, body: decodeBody(body) as Job };
+}
+
+const BODIES_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
+
+/** Returns the bodies of `produceMany()` as an array. @throws ConcordError INVALID */
+function listBodies<Job>(bodies: Iterable<Job>): Job[] {
+  // Otherwise a string would be split into characters, and a single body would become an empty list.
+  if (typeof bodies !== 'object' || bodies === null || !(Symbol.iterator in bodies || 'length' in bodies))
+    throwInvalid(
+      `queue.produceMany() takes (bodies, options), and the bodies must be an array or another iterable object, got ${describeValue(bodies)}`,
+    );
+  const all = takeItems(Symbol.iterator in bodies ? bodies : Array.prototype.values.call(bodies), BODIES_MAX);
+  if (all.length > BODIES_MAX)
+    throwInvalid(`queue.produceMany() takes up to ${BODIES_MAX} bodies, and got more: split them into several calls`);
+  return all;
 }

@@ -33,6 +33,8 @@ export const CALL_KEYS: KeysOf<CallOptions> = {
   onReceipt: true,
   trace: true,
 };
+/** The options of a call that can wait. */
+export const WAIT_KEYS = { wait_ms: true, onError: true, ...CALL_KEYS } as const;
 
 /** Names that other libraries use for the options in `CALL_KEYS`. */
 const CALL_ALIASES = { abortSignal: 'signal', commandTimeout: 'timeout_ms' };

@@ -5,9 +5,8 @@ import { parseReference } from '../../../schema/chunked-values.js';
 import { decodeResult } from '../../../schema/job-results.js';
 import type { ArgumentOf } from '../../../schema/operations.js';
 import type { Decoded } from '../../../schema/primitives/params.js';
-import { BULLMQ_CHILD } from '../../../schema/services/queues/bullmq.js';
-import type { ChildStanding } from '../../../schema/services/queues/flows.js';
-import { CHILD_STANDINGS } from '../../../schema/services/queues/flows.js';
+import { BULLMQ_CHILD, PAGE_MAX } from '../../../schema/services/queues/bullmq.js';
+import { CHILD_STANDINGS, type ChildStanding } from '../../../schema/services/queues/flows.js';
 import { rereadIfGone } from '../../session/chunked/downloads.js';
 import { toMs, toReference, toReturnValue } from './job-format.js';
 import { getJobData } from './jobs.js';
@@ -15,7 +14,6 @@ import type { NativeQueue } from './native-queue.js';
 
 type Child = Decoded<typeof BULLMQ_CHILD>;
 
-const PAGE_MAX = 1000;
 const CURSOR_NAMES = {
   processed: 'nextProcessedCursor',
   unprocessed: 'nextUnprocessedCursor',

@@ -2,10 +2,13 @@
 import type { JobJson, JobsOptions, KeepJobs } from 'bullmq';
 import { decodeBody } from '../../../encoding/body-value.js';
 import { fromPairs } from '../../../schema/primitives/named-values.js';
-import type { BullMQJobState, SettlementFields } from '../../../schema/services/queues/bullmq.js';
-import { BULLMQ_PRIORITY_MAX, BULLMQ_STATES } from '../../../schema/services/queues/bullmq.js';
-import type { BullMQState, JobBody } from '../../../schema/services/queues/bullmq-format.js';
-import { countersOf } from '../../../schema/services/queues/bullmq-format.js';
+import {
+  BULLMQ_PRIORITY_MAX,
+  BULLMQ_STATES,
+  type BullMQJobState,
+  type SettlementFields,
+} from '../../../schema/services/queues/bullmq.js';
+import { type BullMQState, countersOf, type JobBody } from '../../../schema/services/queues/bullmq-format.js';
 import type { SavedStateField } from '../../../schema/services/queues/job-updates.js';
 import { JOB_KEY_BYTES_MAX } from '../../../schema/services/queues/queue-model.js';
 import { unsupported } from './failures.js';

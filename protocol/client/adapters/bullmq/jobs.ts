@@ -6,12 +6,10 @@ import { parseReference } from '../../../schema/chunked-values.js';
 import { decodeResult } from '../../../schema/job-results.js';
 import type { ArgumentOf } from '../../../schema/operations.js';
 import { fromPairs } from '../../../schema/primitives/named-values.js';
-import type { ChangeFields } from '../../../schema/services/queues/bullmq.js';
-import { REFUSALS } from '../../../schema/services/queues/bullmq.js';
+import { type ChangeFields, REFUSALS } from '../../../schema/services/queues/bullmq.js';
 import { JOB_UPDATE_SERVICE } from '../../../schema/services/queues/job-updates.js';
 import { rereadIfGone } from '../../session/chunked/downloads.js';
-import type { RefusedCall } from './failures.js';
-import { isRefusal, rethrowRefusal, toRefusalError } from './failures.js';
+import { isRefusal, type RefusedCall, rethrowRefusal, toRefusalError } from './failures.js';
 import {
   checkSize,
   DATA_BYTES_MAX,
@@ -25,8 +23,7 @@ import {
   toReference,
   toReturnValue,
 } from './job-format.js';
-import type { NativeQueue } from './native-queue.js';
-import { sliceRange } from './native-queue.js';
+import { type NativeQueue, sliceRange } from './native-queue.js';
 
 type Part = ArgumentOf<'bullmq.job'>[1][number];
 

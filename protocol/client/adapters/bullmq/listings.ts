@@ -1,14 +1,18 @@
 /** Counts and lists the jobs of a state, and changes them in bulk. */
+
 import type { IQueueBackend } from 'bullmq';
 import type { ArgumentOf } from '../../../schema/operations.js';
 import { toPairs } from '../../../schema/primitives/named-values.js';
-import { BULLMQ_STATES, type BullMQJobState, LIST_RESULT, REFUSALS } from '../../../schema/services/queues/bullmq.js';
+import {
+  BULLMQ_STATES,
+  type BullMQJobState,
+  LIST_RESULT,
+  PAGE_MAX,
+  REFUSALS,
+} from '../../../schema/services/queues/bullmq.js';
 import { rethrowRefusal, toRefusalError } from './failures.js';
 import { toJobState, toLevel, toMs } from './job-format.js';
-import type { NativeQueue } from './native-queue.js';
-import { nextChunk, resolveRange } from './native-queue.js';
-
-const PAGE_MAX = 1000;
+import { type NativeQueue, nextChunk, resolveRange } from './native-queue.js';
 
 export const isOnFirstPage = (start: number, end: number) => start >= 0 && end >= 0 && end < PAGE_MAX;
 

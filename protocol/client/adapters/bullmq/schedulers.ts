@@ -1,18 +1,21 @@
 /** Job schedulers. Each is a cache key, which one command changes together with the next job. */
+
 import type { IQueueBackend, JobSchedulerJobOptions } from 'bullmq';
 import { isHash, unescapeText } from '../../../encoding/key-encoding.js';
 import type { ArgumentOf } from '../../../schema/operations.js';
 import { toPairs } from '../../../schema/primitives/named-values.js';
-import { SCHEDULED_JOB, SCHEDULERS_RESULT, type SchedulerFields } from '../../../schema/services/queues/bullmq.js';
+import {
+  PAGE_MAX,
+  SCHEDULED_JOB,
+  SCHEDULERS_RESULT,
+  type SchedulerFields,
+} from '../../../schema/services/queues/bullmq.js';
 import type { StoredScheduler } from '../../../schema/services/queues/bullmq-format.js';
 import { INLINE_JSON_BYTES_MAX } from '../../session/chunked/value-positions.js';
 import { rethrowRefusal } from './failures.js';
 import { checkSize, toMs, toPlacement } from './job-format.js';
-import type { NativeQueue } from './native-queue.js';
-import { resolveRange, sliceRange } from './native-queue.js';
+import { type NativeQueue, resolveRange, sliceRange } from './native-queue.js';
 import { toOptionsJson, toWellFormed } from './well-formed.js';
-
-const PAGE_MAX = 1000;
 
 const toOptional = (value: number | undefined) => toMs(value ?? 0) || undefined;
 

@@ -3,10 +3,8 @@
  * application's tokens can look like BullMQ's own, so only the worker knows whether it fetches manually.
  * After `close(true)`, BullMQ makes no backend call when a processor ends, so the link also reports that.
  */
-import { QUEUE_LIMIT_DECLARATIONS } from '../../../schema/services/queues/queue-model.js';
+import { VISIBILITY_MS_MAX } from '../../../schema/services/queues/queue-model.js';
 import type { KeptJob } from './kept-jobs.js';
-
-const LOCK_MS_MAX = QUEUE_LIMIT_DECLARATIONS.visibility_ms_max.value;
 
 export interface LinkedWorker {
   isRunning(): boolean;
@@ -31,9 +29,9 @@ export function linkWorkers(Worker: { readonly prototype: LinkedWorker } | undef
     const result = createBackend.apply(this, args);
     if (this.backend?.linkWorker === undefined) return result;
     this.backend.linkWorker(this);
-    // One extension lasts at most LOCK_MS_MAX, so a longer lock must be renewed earlier than BullMQ would.
-    if (this.opts.lockDuration > LOCK_MS_MAX)
-      this.opts.lockRenewTime = Math.min(this.opts.lockRenewTime || LOCK_MS_MAX, LOCK_MS_MAX / 2);
+    // One extension lasts at most VISIBILITY_MS_MAX, so a longer lock must be renewed earlier than BullMQ would.
+    if (this.opts.lockDuration > VISIBILITY_MS_MAX)
+      this.opts.lockRenewTime = Math.min(this.opts.lockRenewTime || VISIBILITY_MS_MAX, VISIBILITY_MS_MAX / 2);
     return result;
   };
   if (callProcessJob === undefined) return;

@@ -1,4 +1,5 @@
 /** Delivers jobs to BullMQ's worker, and ends their attempts. */
+
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { IQueueBackend, JobJson, WorkerOptions } from 'bullmq';
 import { decodeBody } from '../../../encoding/body-value.js';
@@ -6,17 +7,15 @@ import { clipText } from '../../../encoding/fields.js';
 import { encodeValue } from '../../../encoding/user-value.js';
 import { parseReference } from '../../../schema/chunked-values.js';
 import { fromPairs, toPairs } from '../../../schema/primitives/named-values.js';
-import type { BullMQSettlement, SettlementFields } from '../../../schema/services/queues/bullmq.js';
-import { REFUSALS } from '../../../schema/services/queues/bullmq.js';
+import { type BullMQSettlement, REFUSALS, type SettlementFields } from '../../../schema/services/queues/bullmq.js';
 import { type BullMQState, workerIdOf } from '../../../schema/services/queues/bullmq-format.js';
 import { JOB_DELIVERY } from '../../../schema/services/queues/queue-fields.js';
-import { QUEUE_LIMIT_DECLARATIONS } from '../../../schema/services/queues/queue-model.js';
+import { QUEUE_LIMIT_DECLARATIONS, VISIBILITY_MS_MAX } from '../../../schema/services/queues/queue-model.js';
 import type { Client } from '../../cluster.js';
 import { RENEWAL_POLICY, type WaitListeners } from '../../session/calls/call.js';
 import { rereadIfGone } from '../../session/chunked/downloads.js';
 import { hasCode, isRefusal, rethrowRefusal } from './failures.js';
-import type { Delivered, Fetched } from './fetcher.js';
-import { Fetcher } from './fetcher.js';
+import { type Delivered, type Fetched, Fetcher } from './fetcher.js';
 import { decodeSavedState, parseBody, toJobJson, toMs, toReference, toRetention } from './job-format.js';
 import { describeFailedChild, readJob } from './jobs.js';
 import type { KeptJobs } from './kept-jobs.js';
@@ -36,8 +35,7 @@ type Properties = { name?: string; key?: string; state?: Buffer | null; failed_c
 
 /** With this token, BullMQ settles a job without proving that it holds the lock. */
 const ANY_TOKEN = '0';
-const VISIBILITY_MS_MAX = QUEUE_LIMIT_DECLARATIONS.visibility_ms_max.value;
-const VALUE_BYTES_MAX = 65_536;
+const VALUE_BYTES_MAX = QUEUE_LIMIT_DECLARATIONS.job_value_bytes_max.value;
 /** Three bytes per character keep a text within one saved value. */
 const TEXT_LENGTH_MAX = 20_000;
 const STALLED_IDS_MAX = 10_000;

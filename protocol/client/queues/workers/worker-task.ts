@@ -5,7 +5,7 @@ import { ConcordError } from '../../../errors.js';
 import { CallbackTimer } from '../../../platform/timer-heap.js';
 import { checkJobValueSize, encodeResultError } from '../../../schema/job-results.js';
 import type { ArgumentOf } from '../../../schema/operations.js';
-import { QUEUE_SERVICE } from '../../../schema/services/queues/queues.js';
+import { VISIBILITY_MS_MAX } from '../../../schema/services/queues/queue-model.js';
 import { throwInvalid, tryAsync } from '../../session/arguments.js';
 import { emitErrorWarning } from '../../session/callbacks.js';
 import { ACK_POLICY, type CommandPolicy } from '../../session/calls/call.js';
@@ -26,7 +26,6 @@ import { ProgressReporter } from './progress-reporter.js';
 import { isTemporaryRefusal, resultRetryDelays } from './result-retries.js';
 
 /** The visibility timeout of a job without `limit_ms`. The job is still released when its handler or session ends. */
-const VISIBILITY_MS_MAX = QUEUE_SERVICE.limits.visibility_ms_max.value;
 /** The fraction of the visibility timeout after which the worker extends it. */
 const EXTEND_AFTER_FRACTION = 1 / 3;
 const EXTEND_RETRY_MS = 3000;

@@ -14,7 +14,7 @@ import {
   resolveOptions,
   throwInvalid,
 } from '../../session/arguments.js';
-import { callListener } from '../../session/callbacks.js';
+import { callListener, emitErrorWarning } from '../../session/callbacks.js';
 import { Latch } from '../../session/latch.js';
 import { isPermanent, type LongRunningCall } from '../../session/long-running-calls.js';
 import { Retrier } from '../../session/retrier.js';
@@ -29,7 +29,6 @@ import { PrefetchedJobs } from './prefetched-jobs.js';
 import { RemovalPoller } from './removal-poller.js';
 import { isTemporaryRefusal } from './result-retries.js';
 import { shutdownSignals } from './shutdown-signals.js';
-import { warnOfFailure } from './work-failures.js';
 import type { ControlledWorker } from './worker-handle.js';
 import { ACK_TIMEOUT_MS, visibilityForJobTimeout, WorkerTask } from './worker-task.js';
 import { WaitingHandlers, WorkerPause } from './worker-waits.js';
@@ -609,4 +608,20 @@ function shutdownError(): ConcordError {
   return new ConcordError('CANCELLED', 'the worker shut down before the job finished (see `drain_ms`)', {
     definite: true,
   });
+}
+
+/** The default `onFailure` for a job. Without a warning, a job that always fails would go unnoticed. */
+function warnOfFailure(queue: string, { error, task, outcome, completed }: WorkFailure): void {
+  if (completed)
+    emitErrorWarning(`queue ${queue}: message ${task?.id} completed, but its result was not stored`, error);
+  else emitErrorWarning(`queue ${queue}: message ${task?.id} failed ${describeOutcome(task, outcome)}`, error);
+}
+
+function describeOutcome(task: WorkFailure['task'], outcome: WorkFailure['outcome']): string {
+  if (outcome?.state === 'dead') return 'and is now in the dead-letter queue (see dead() and redrive())';
+  if (outcome !== undefined) return `and will be retried in ${Math.ceil(outcome.again_ms / 1000)} s`;
+  if (task instanceof WorkerTask && task.isRemoved) return 'and will not be retried, because it was removed';
+  return task instanceof WorkerTask && task.finalState === 'done'
+    ? 'after it had been acknowledged'
+    : 'and will be retried';
 }

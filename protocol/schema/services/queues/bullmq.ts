@@ -85,7 +85,7 @@ export const REFUSALS = {
 } as const;
 
 const JOBS_MAX = limits.bullmq_jobs_per_command_max.value;
-const PAGE_MAX = QUEUE_LIMIT_DECLARATIONS.messages_per_command_max.value;
+export const PAGE_MAX = QUEUE_LIMIT_DECLARATIONS.messages_per_command_max.value;
 const longText = text(limits.bullmq_text_length_max.value);
 const json = text(LIMITS.body_bytes_max);
 const jobId = text(JOB_KEY_BYTES_MAX);

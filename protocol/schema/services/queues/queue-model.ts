@@ -154,3 +154,5 @@ export const ACK_STATUS = { done: 0, late: 1, stale: 2, unknown: 3 } as const;
 export function queuePrefix(queue: string): string {
   return queue === '' || queue === DEFAULT_QUEUE ? '' : `${queue}: `;
 }
+
+export const VISIBILITY_MS_MAX = QUEUE_LIMIT_DECLARATIONS.visibility_ms_max.value;
