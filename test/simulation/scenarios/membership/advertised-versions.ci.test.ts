@@ -19,13 +19,18 @@ describe('the entry versions in the welcome of a node', () => {
     const env = { scheduler, random: cluster.random, network: cluster.network.forProcess(scheduler) };
     async function askN1(): Promise<string[]> {
       let versions: string[] = [];
-      dial(env, cluster.address('n1'), { ...ANONYMOUS_HELLO, features: [FEATURE_VERSIONS] }, {
-        onReady(_, { features }) {
-          versions = features.filter((feature) => feature.startsWith('entries'));
+      dial(
+        env,
+        cluster.address('n1'),
+        { ...ANONYMOUS_HELLO, features: [FEATURE_VERSIONS] },
+        {
+          onReady(_, { features }) {
+            versions = features.filter((feature) => feature.startsWith('entries'));
+          },
+          onMessage() {},
+          onClose() {},
         },
-        onMessage() {},
-        onClose() {},
-      });
+      );
       await cluster.advance(100);
       return versions;
     }
