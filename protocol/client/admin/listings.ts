@@ -1,3 +1,4 @@
+import { ConcordError } from '../../errors.js';
 import { LIMITS } from '../../limits.js';
 import type { ResultOf } from '../../schema/operations.js';
 import { USER_SERVICE } from '../../schema/services/users.js';
@@ -21,9 +22,18 @@ export function listUsers(
   );
 }
 
-/** Lists all current and former members. */
-export function listMembers(cluster: ClusterReader, options?: CallOptions): Promise<Listing<ResultOf<'member.list'>>> {
-  return readPages('', (cursor) => cluster.read('member.page', [cursor, LIMITS.member_names_max], options));
+/** Lists all current and former members, in one read unless they exceed a response. */
+export async function listMembers(
+  cluster: ClusterReader,
+  options?: CallOptions,
+): Promise<Listing<ResultOf<'member.list'>>> {
+  try {
+    const response = await cluster.read('member.list', [], options);
+    return { rows: response.value as ResultOf<'member.list'>, response };
+  } catch (error) {
+    if (!(error instanceof ConcordError) || error.code !== 'TOO_BIG') throw error;
+    return await readPages('', (cursor) => cluster.read('member.page', [cursor, LIMITS.member_names_max], options));
+  }
 }
 
 /** Reads all pages of a list. `readPage` returns `[rows, hasMore]`. Each row starts with its name, the page cursor. */

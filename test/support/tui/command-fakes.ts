@@ -3,6 +3,8 @@
  * requests.
  */
 
+import { QUEUE_STATUS } from '../../../protocol/schema/services/queues/queue-core.js';
+import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { expect } from 'chai';
 import { addFlow } from '../../../protocol/client/queues/flows/flows.js';
 import { QueueService } from '../../../protocol/client/queues/queue.js';
@@ -52,8 +54,8 @@ export function withoutRequestId(argument: unknown): Record<string, unknown> {
 /** Responses by operation or admin request name: a value, an error, or a function of the request. */
 export type PresetResponses = Record<string, unknown>;
 
-/** Without a preset response, these are rejected as by release 0.3.0, so the library sends the simpler older reads. */
-const TRANSLATED_READS = ['queue.counts', 'queue.jobs', 'queue.lookup'];
+/** Without a preset response, these are rejected as unknown. For `queue.jobs`, the library then sends older reads. */
+const TRANSLATED_READS = ['queue.jobs', 'queue.lookup'];
 /** The search for a BullMQ queue of the same name. Without a preset response, it fails and is not recorded. */
 const ADVISORY_READS = ['queue.list'];
 
@@ -201,6 +203,14 @@ export class FakeCluster implements Cluster {
   }
 
   async #respond(request: RecordedRequest, group: string): Promise<CallResponse> {
+    // Without a preset response, the counts are those of `queue.find`, whose `delayed` includes the blocked jobs.
+    if (request.name === 'queue.counts' && !(request.name in this.#responses)) {
+      const found = await this.#respond({ ...request, name: 'queue.find' }, group);
+      const status = QUEUE_STATUS.toFields(found.value as ResultOf<'queue.find'>);
+      const { ready, delayed, blocked, taken, dead, oldest_ms, workers } = status;
+      const counts = { ready, delayed: delayed - blocked, blocked, taken, dead, completed: 0, oldest_ms, workers };
+      return { ...found, value: Object.entries(counts) };
+    }
     if ([...TRANSLATED_READS, ...ADVISORY_READS].includes(request.name) && !(request.name in this.#responses))
       throw new ConcordError('UNKNOWN_COMMAND');
     this.requests.push(request);

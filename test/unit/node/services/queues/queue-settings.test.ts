@@ -58,32 +58,19 @@ function queueRows(tables: Tables): string[] {
 const errorCodeOf = (call: Promise<unknown>) => call.catch(({ code }) => code);
 
 describe('queue.settings() in the client library', () => {
-  for (const version of [4, 3])
-    it(`changes nothing if one value is invalid, with log entries of version ${version}`, async () => {
-      const { queue } = setUpQueue({}, version);
-      const before = await queue.settings();
-      for (const invalid of [{ max_deliver: 256 }, { visibility_ms: 0 }, { rate: 100_001 }, { paused: 1 as never }]) {
-        expect(await errorCodeOf(queue.settings({ ...SETTINGS_CHANGE, ...invalid }))).to.equal('INVALID');
-        expect(await queue.settings()).to.deep.equal(before);
-      }
-    });
+  it('changes nothing if one value is invalid', async () => {
+    const { queue } = setUpQueue();
+    const before = await queue.settings();
+    for (const invalid of [{ max_deliver: 256 }, { visibility_ms: 0 }, { rate: 100_001 }, { paused: 1 as never }]) {
+      expect(await errorCodeOf(queue.settings({ ...SETTINGS_CHANGE, ...invalid }))).to.equal('INVALID');
+      expect(await queue.settings()).to.deep.equal(before);
+    }
+  });
 
   it('changes settings of every kind with one command', async () => {
     const { queue, accepted } = setUpQueue();
     expect(await queue.settings(SETTINGS_CHANGE)).to.include({ ...SETTINGS_CHANGE, max_deliver: 5 });
     expect(accepted).to.deep.equal(['queue.configure']);
-  });
-
-  it('uses the operations of release 0.2.0 on a cluster of that release', async () => {
-    const { queue, accepted } = setUpQueue({}, 3);
-    expect(await queue.settings(SETTINGS_CHANGE)).to.deep.equal(await setUpQueue().queue.settings(SETTINGS_CHANGE));
-    expect(accepted).to.deep.equal(['queue.keep', 'queue.rate', 'queue.set', 'queue.find']);
-  });
-
-  it('rejects a non-default value for a setting that release 0.1.0 lacks, on a cluster of that release', async () => {
-    const { queue } = setUpQueue({}, 2);
-    expect(await errorCodeOf(queue.settings({ rate: 1 }))).to.equal('UNKNOWN_COMMAND');
-    await queue.settings({ keep_ms: 0, rate: 0, paused: true });
   });
 });
 

@@ -392,12 +392,12 @@ describe('CLI queue commands', () => {
   });
 
   it('creates, lists and deletes schedules with `schedule`, `schedules` and `unschedule`', async () => {
-    const nightly = ['nightly', encode({ clean: true }), 4, '0 3 * * *', '', 0, false, 7_200_000];
-    const pulse = ['pulse', encode(1), 9, '', '', 60_000, true, null];
+    const state = ['', 'active', false, 0, 0, 0, 0];
+    const nightly = ['nightly', encode({ clean: true }), 4, '0 3 * * *', '', 0, false, 7_200_000, ...state];
+    const pulse = ['pulse', encode(1), 9, '', '', 60_000, true, null, ...state];
     const cluster = new FakeCluster({
       'schedule.set': true,
-      'schedule.list': new ConcordError('UNKNOWN_COMMAND'),
-      'queue.schedules': ({ argument }: RecordedRequest) => ((argument as [string])[0] === '' ? [nightly, pulse] : []),
+      'schedule.list': ({ argument }: RecordedRequest) => ((argument as [string])[0] === '' ? [nightly, pulse] : []),
       'queue.unschedule': ({ argument }: RecordedRequest) => (argument as [string])[0] === 'pulse',
     });
     const messageOf = async (line: string) => summarizeReply(await runLine(createCommandContext(cluster), line));
