@@ -56,24 +56,17 @@ export class BudgetQuorum {
     this.#host.gossip().setEvictionBudget(own);
   }
 
-  /**
-   * Returns the lowest budget within the best majority of a shard's replicas, or Infinity if no majority is reachable.
-   * A replica of 0.8.0 reports nothing. It counts with `olderBytes`, or with the highest report if that is more.
-   */
-  budgetOf(group: string, bytesOf: (report: BudgetReport) => number, olderBytes: number): number {
+  /** Returns the lowest budget within the best majority of a shard's replicas, or Infinity if none is reachable. */
+  budgetOf(group: string, bytesOf: (report: BudgetReport) => number): number {
     const gossip = this.#host.gossip();
     const replicas = this.#host.replicasOf(group);
     const budgets: number[] = [];
-    let olderCount = 0;
     for (const id of replicas) {
       const report = id === this.#host.self ? this.#own : gossip.evictionBudgetOf(id);
       const graceEnd = this.#graceEndByPeer.get(id);
       if (graceEnd !== undefined && graceEnd <= this.#now) continue;
-      if (report !== undefined) budgets.push(bytesOf(report));
-      else if (graceEnd === undefined && !gossip.canReportEvictionBudget(id)) olderCount++;
-      else budgets.push(Number.POSITIVE_INFINITY);
+      budgets.push(report === undefined ? Number.POSITIVE_INFINITY : bytesOf(report));
     }
-    budgets.push(...Array<number>(olderCount).fill(Math.max(olderBytes, ...budgets)));
     const majority = bestMajorityOf(budgets, replicas.length, (a, b) => b - a);
     return majority.length > replicas.length / 2 ? Math.min(...majority) : Number.POSITIVE_INFINITY;
   }

@@ -17,8 +17,6 @@ import { type EvictionBudget, planEviction } from './eviction-plan.js';
 const CHECK_INTERVAL_MS = 50;
 /** Evictable keys get this fraction of the disk space and of the key limit that other data leaves. */
 const ROOM_FRACTION = 1 / 2;
-/** A leader of 0.8.0 knows only its own budget, so its followers evict too: at this multiple, as they see no reads. */
-const FOLLOWER_BUDGET_RATIO = 3 / 2;
 /** A node logs a warning if its keys and the budget of a majority both exceed this multiple of its own budget. */
 const OVERRULED_RATIO = 5 / 4;
 /** At this multiple of the budget, second chances no longer delay evictions. */
@@ -120,20 +118,24 @@ export class KeyEvictor {
     const totalBytes = sumOf(shards, ({ order }) => order.bytes);
     const bytes_max = this.#byteBudget(totalBytes);
     // A shard can borrow what the others leave, because keys with one hash tag are all in one shard.
-    const shareOf = (nodeBytes: number, { bytes }: EvictionOrder) =>
-      Math.max(Math.floor(nodeBytes / shards.length), nodeBytes - (totalBytes - bytes));
+    const shareOf = ({ bytes }: EvictionOrder) =>
+      Math.max(Math.floor(bytes_max / shards.length), bytes_max - (totalBytes - bytes));
     this.#orderByGroup.clear();
     for (const { order, replica } of shards) if (order.size > 0) this.#orderByGroup.set(replica.raft.id, order);
-    const shares = [...this.#orderByGroup].map(([id, order]): [string, number] => [id, shareOf(bytes_max, order)]);
+    const shares = [...this.#orderByGroup].map(([id, order]): [string, number] => [id, shareOf(order)]);
     this.#quorum.update({ kind: 'eviction_budget', bytes_max, shards: shares }, now);
     this.#warnIfOverruled(totalBytes, bytes_max);
     this.#isOverBudget = false;
     for (const shard of shards) {
       const { order, replica } = shard;
       const { id, isLeader } = replica.raft;
+      if (!isLeader || order.size === 0) {
+        this.#sparedByGroup.delete(id);
+        continue;
+      }
       const budget = {
-        keys_max: isLeader ? keyBudgetOf(shard) : Number.POSITIVE_INFINITY,
-        bytes_max: this.#enforcedBytes(shard, shareOf(this.#host.bytes_max, order)),
+        keys_max: keyBudgetOf(shard),
+        bytes_max: this.#quorum.budgetOf(id, (report) => shardBudgetOf(report, id)),
       };
       try {
         if (exceeds(order, budget)) this.#evict(shard, budget);
@@ -144,27 +146,13 @@ export class KeyEvictor {
     }
   }
 
-  /**
-   * Returns the size above which this node evicts a shard's keys. Replicas of 0.8.0 protect their own disks, but leave
-   * `evictable_bytes` to the leader, which therefore assumes that they have its own setting, `settingBytes`.
-   */
-  #enforcedBytes({ replica: { raft }, order }: Shard, settingBytes: number): number {
-    const { id, isLeader, leader } = raft;
-    const budgetWith = (olderBytes: number) =>
-      this.#quorum.budgetOf(id, (report) => shardBudgetOf(report, id), olderBytes);
-    if (order.size === 0) return Number.POSITIVE_INFINITY;
-    if (isLeader) return budgetWith(settingBytes);
-    const hasOlderLeader = leader !== '' && !this.#host.gossip().canReportEvictionBudget(leader);
-    return hasOlderLeader ? budgetWith(Number.POSITIVE_INFINITY) * FOLLOWER_BUDGET_RATIO : Number.POSITIVE_INFINITY;
-  }
-
   /** Logs one warning each time that a majority with larger budgets takes this node beyond its own. */
   #warnIfOverruled(bytes: number, bytes_max: number): void {
     if (bytes <= bytes_max) this.#isOverruled = false;
     const toleratedBytes = bytes_max * OVERRULED_RATIO;
     if (this.#isOverruled || bytes <= toleratedBytes) return;
     this.#isOverruled = [...this.#orderByGroup.keys()].some((id) => {
-      const majorityBytes = this.#quorum.budgetOf(id, (report) => report.bytes_max, this.#host.bytes_max);
+      const majorityBytes = this.#quorum.budgetOf(id, (report) => report.bytes_max);
       return majorityBytes > toleratedBytes && Number.isFinite(majorityBytes);
     });
     if (this.#isOverruled) this.#host.onOverruled({ bytes, bytes_max });

@@ -14,11 +14,10 @@ import type { Env } from '../../protocol/platform/env.js';
 import { CallbackTimer, type HeapTimer, UNSET_SLOT } from '../../protocol/platform/timer-heap.js';
 import type { CacheState } from '../../protocol/schema/node-state.js';
 import { majorityOf } from '../../protocol/schema/primitives/replication.js';
-import { EVICTABLE, type LineState, READ_FLAGS } from '../../protocol/schema/services/cache.js';
+import { type LineState, READ_FLAGS } from '../../protocol/schema/services/cache.js';
 import { shardGroupName, shardGroupNames, shardOf } from '../../protocol/schema/shards.js';
 import type { MessageOf } from '../../protocol/wire/messages.js';
 import { isLargeValue, type Requester, sendFailure, toFailureFields } from '../network/client.js';
-import { outdatedMemberError } from '../network/entry-versions.js';
 import { serveAgain } from '../network/serve-again.js';
 import { buildCacheState, parseCacheAdminRequest } from './admin-requests.js';
 import { BackupReplication, type CachePeerMessage, type CachePeers } from './backup-replication.js';
@@ -101,8 +100,6 @@ export interface NodeCacheHost {
   isWriteThrough?(key: string): boolean;
   /** Called for each read of a value. */
   onRead?(key: string): void;
-  /** Returns a member that does not support a log entry version, or ''. */
-  findOutdatedMember?(version: number): string;
   /** Returns the nodes on which the cluster map places a shard. */
   replicasOf?(group: string): readonly string[];
 }
@@ -133,7 +130,6 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
   readonly #isLowOnSpace: (key: string) => boolean;
   readonly #replicasOf: (group: string) => readonly string[];
   readonly #onRead: (key: string) => void;
-  readonly #findOutdatedMember: (version: number) => string;
   readonly #deduplicator: WriteDeduplicator<PendingCacheRequest>;
   readonly #lookups: ShardLookups<PendingCacheRequest>;
   readonly #backlog = new WriteBacklog();
@@ -157,7 +153,6 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
       isWriteThrough = () => false,
       replicasOf = () => [],
       onRead = () => {},
-      findOutdatedMember = () => '',
     }: NodeCacheHost,
     buffers = AMPLE_BUFFER_LIMITS,
   ) {
@@ -166,7 +161,6 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
     this.#isLowOnSpace = isLowOnSpace;
     this.#replicasOf = replicasOf;
     this.#onRead = onRead;
-    this.#findOutdatedMember = findOutdatedMember;
     const identity = { clientId: `cache:${id}`, cluster: '', nodes };
     this.host = new CacheHost({ ...settings, ...identity, canOwn: true, isWriteThrough }, env, this);
     this.shedder = new LineShedder(this.host);
@@ -265,12 +259,6 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
         correlation,
         new ConcordError(fieldErrorCodeOf(error) ?? 'INVALID', (error as Error).message),
       );
-      return;
-    }
-    // An older backup replica or shard would lose the mark.
-    const outdated = 'evictable' in change && change.evictable ? this.#findOutdatedMember(EVICTABLE.since) : '';
-    if (outdated !== '') {
-      sendFailure(client, correlation, outdatedMemberError(outdated, 'evictable keys'));
       return;
     }
     const request = this.#addPending(client, message);

@@ -95,11 +95,7 @@ export class RecallLimit {
 
   #freeOrphanedLines(shard: Replica, backup: number): void {
     const id = `${shard.raft.id} ${backup}`;
-    if (
-      this.#reclaimsInFlight.has(id) ||
-      shard.findOutdatedMember(CACHE_SERVICE.operations['line.reclaim'].since) !== ''
-    )
-      return;
+    if (this.#reclaimsInFlight.has(id)) return;
     this.#reclaimsInFlight.add(id);
     this.#host.freeOrphanedLines(shard.raft.id, backup, (count) => {
       this.#reclaimsInFlight.delete(id);

@@ -19,7 +19,6 @@ export interface BackupControl {
 
 export interface ShutdownPeers {
   connected(): readonly string[];
-  supportsShutdownQuery(node: string): boolean;
   send(to: string, message: MessageOf<'stopping'> | MessageOf<'needed'>): void;
 }
 
@@ -73,7 +72,7 @@ export class ShutdownCoordinator {
 
   /** Queries the peers that may still need this node. Returns true if no such peer is left. */
   isReleasedBy(peers: readonly string[]): boolean {
-    const waiting = peers.filter((node) => this.#peers.supportsShutdownQuery(node) && !this.#releasedBy.has(node));
+    const waiting = peers.filter((node) => !this.#releasedBy.has(node));
     const now_ms = this.#host.timers.now();
     if (waiting.length > 0 && now_ms >= this.#nextQueryAt_ms) {
       this.#nextQueryAt_ms = now_ms + SHUTDOWN_QUERY_INTERVAL_MS;

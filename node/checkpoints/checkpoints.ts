@@ -70,9 +70,6 @@ const FOLLOWER_WAIT_MS_MAX = 2000;
 /** Limit on entry batches in all Raft logs. Each batch's location is in memory, and even a short log can have many. */
 export const ENTRY_BATCHES_MAX = 200_000;
 
-/** The first log entry format version whose releases can read the stored row counts of paged tables. */
-const ROW_COUNTS_VERSION = 3;
-
 /** Key spaces are allocated from 1. */
 const NO_KEY_SPACE = 0;
 
@@ -315,7 +312,7 @@ export class Checkpoints {
 
   #begin(replica: Replica, onFlushed?: CheckpointCallback): void {
     const { raft, machine } = replica;
-    if (replica.findOutdatedMember(ROW_COUNTS_VERSION) === '') machine.enableRowCounts();
+    machine.enableRowCounts();
     const metadata = this.#metadataOf(replica);
     const startedAt = this.#host.now();
     this.#lastBegun.set(raft.id, { applied: replica.appliedBytes, at: startedAt });

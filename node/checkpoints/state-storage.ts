@@ -2,7 +2,6 @@
 
 import type { DataCorruption, InstalledSnapshot, RepairState } from '../../protocol/schema/node-state.js';
 import type { WireMessage } from '../../protocol/wire/messages.js';
-import { RULES_V5, RULES_V7 } from '../engine/rules.js';
 import type { Environment } from '../environment/environment.js';
 import type { StateStore } from '../environment/state-store.js';
 import type { RecoveredStorage } from '../groups/create-raft-group.js';
@@ -45,11 +44,6 @@ const LEADERS_MAX = 3;
 /** A member counts as under repair if it has queried this node's Raft terms within this time. */
 const REPAIR_QUERY_WINDOW_MS = 3000;
 
-/** Leaders of this entry version offer a snapshot to a follower that is low on space and accepts no entries. */
-const STALL_OFFERS_SINCE = RULES_V5;
-/** Leaders of this entry version send an ordinary snapshot if a member that lacks entries requests a rebuild. */
-const SNAPSHOT_REQUESTS_SINCE = RULES_V7;
-
 /** A node restarts after one to three times this long, if a checkpoint is blocked by a quota. */
 const OVER_QUOTA_DELAY_MS = 5000;
 
@@ -60,8 +54,6 @@ export interface StateStorageHost {
   ensureConnected(to: NodeId): void;
   peers(): readonly NodeId[];
   isConnected(peer: NodeId): boolean;
-  /** True if the peer supports log entries of `version`, and the messages introduced with that version. */
-  supports(peer: NodeId, version: number): boolean;
   /** True if the peer is connected and has reported that it is low on disk space. */
   isPeerLowOnSpace(peer: NodeId): boolean;
   /** Returns the disk space that the file contents take. */
@@ -104,7 +96,6 @@ export class StateStorage {
   /** The bytes that the log and incoming snapshots had written when they were last reported to the reserve. */
   #reportedBytes = 0;
   readonly #restoringReplicas = new Set<Replica>();
-  readonly #discardedReplicas = new Set<Replica>();
   #repair: NodeRepair | null = null;
   /** For each member under repair, the monotonic times of its first and its latest query for terms. */
   readonly #repairQueryTimesByMember = new Map<NodeId, { readonly since: number; at: number }>();
@@ -228,27 +219,7 @@ export class StateStorage {
 
   /** True if this node must take no new data, because of its reserve or because a write or a snapshot did not fit. */
   get isLowOnSpace(): boolean {
-    return this.reserve.isRefusing || this.#isWriteBlocked || this.snapshotReceiver.isOutOfSpace || this.#awaitsOffer;
-  }
-
-  /**
-   * True if the replica's leader responds to a `rebuild_request` with a snapshot that replaces missing entries too. An
-   * older leader sends only a rebuild, and offers no other snapshot for as long as that transfer lasts.
-   */
-  canRequestSnapshot({ raft }: Replica): boolean {
-    return this.#host.supports(raft.leader, SNAPSHOT_REQUESTS_SINCE);
-  }
-
-  /**
-   * True if a replica without a state depends on an older leader's offer. If that leader still has the missing entries,
-   * it offers a snapshot only to a member that is low on space.
-   */
-  get #awaitsOffer(): boolean {
-    if (this.#discardedReplicas.size === 0) return false;
-    return [...this.#discardedReplicas].some((replica) => {
-      const { id, leader, isLeader } = replica.raft;
-      return leader !== '' && !isLeader && !this.canRequestSnapshot(replica) && !this.snapshotReceiver.isReceiving(id);
-    });
+    return this.reserve.isRefusing || this.#isWriteBlocked || this.snapshotReceiver.isOutOfSpace;
   }
 
   /** A value of `PRESSURE`. */
@@ -560,8 +531,6 @@ export class StateStorage {
     const replica = this.#groups.replica(group);
     // The node cannot serve without the coordination group.
     if (replica === undefined || replica === this.#groups.coordination) return false;
-    // Any member can become the leader, on which the replica then depends for a new state.
-    if (replica.findOutdatedMember(STALL_OFFERS_SINCE) !== '') return false;
     const { fileBytes, unusedBytes } = this.store.usage();
     // If other data has filled the disk, deleting a small state would not help.
     const wouldHelp = this.checkpoints.latestOf(group) !== undefined && fileBytes - unusedBytes > reserveBytes / 2;
@@ -585,7 +554,6 @@ export class StateStorage {
   }
 
   #stopWithoutState(replica: Replica, index: number): void {
-    this.#discardedReplicas.add(replica);
     replica.resume(index);
     replica.suspend(replica.machine);
     replica.stop({ cause: 'discarded', index, term: replica.raft.log.termAt(index) ?? 0, operation: '', error: '' });
@@ -609,7 +577,6 @@ export class StateStorage {
       throw new Error(`a snapshot of ${group} at index ${index} was written to the state store, but Raft rejected it`);
     this.#groups.discardState(replica);
     this.checkpoints.onSnapshotInstalled(group, metadata);
-    this.#discardedReplicas.delete(replica);
     const { stopped } = replica;
     this.#restore(replica, metadata, (isLoaded) => {
       if (!isLoaded) return;

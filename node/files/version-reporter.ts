@@ -24,7 +24,7 @@ export interface VersionReporterHost {
   catchUp(done: (isCurrent: boolean) => void): void;
   /** Runs `file.holds`. */
   reportVersions(upTo: number, missing: readonly number[], done: Done): void;
-  /** Runs `file.copies`, which fails while a member runs a release before 0.9.0. */
+  /** Runs `file.copies`. */
   correctVersions(held: readonly number[], missing: readonly number[], done: Done): void;
   onStatusChanged(): void;
 }

@@ -5,7 +5,7 @@
  */
 
 import type { NodeState } from '../../protocol/schema/node-state.js';
-import { bestMajorityOf, majorityOf } from '../../protocol/schema/primitives/replication.js';
+import { bestMajorityOf } from '../../protocol/schema/primitives/replication.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { shardGroupName, shardOf } from '../../protocol/schema/shards.js';
 import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
@@ -115,15 +115,7 @@ export class DiskSpaceGuard {
 
   /** True if no majority of the replicas of the key's shard has space for keys. This node need not be one of them. */
   mustRejectCacheWrite(key: string, shards: number): boolean {
-    const group = shardGroupName(shardOf(key, shards));
-    if (this.keyPressureOf(group) >= KEY_PRESSURE.noWrites) return true;
-    // Members of releases up to 0.7.0 report only whether they are low on space.
-    const isLow = this.#isLowOnSpace();
-    if (!isLow && !this.#gossip().isAnyPeerLowOnSpace) return false;
-    const withSpace = [...this.#gossip().peersWithSpace(), ...(isLow ? [] : [this.#groups.multiRaft.self])];
-    const replicas = this.#groups.clusterMap.placement(group)?.replicas;
-    if (replicas === undefined) return withSpace.length === 0;
-    return replicas.filter((id) => withSpace.includes(id)).length < majorityOf(replicas.length);
+    return this.keyPressureOf(shardGroupName(shardOf(key, shards))) >= KEY_PRESSURE.noWrites;
   }
 
   shouldIgnore(message: WireMessage): boolean {

@@ -17,11 +17,9 @@ export interface IntegrityHost {
   /** Sends the leaders of the Raft groups to all clients. */
   announceLeaders(): void;
   logEvent(event: NodeEvent, fields: Readonly<Record<string, unknown>>): void;
-  /** Returns the connected members whose release supports the integrity messages. */
+  /** Returns the connected members. */
   peers(): NodeId[];
-  /** Returns true if the member is connected but its release does not support the integrity messages. */
-  isOutdated(peer: NodeId): boolean;
-  /** Sends a message to a connected member that supports the integrity messages. Otherwise drops the message. */
+  /** Sends a message to a member, or drops it if the link is down. */
   send(to: NodeId, message: WireMessage): void;
   /** Stops the node because of a disk error or corruption. */
   fatal(error: Error): void;

@@ -91,12 +91,9 @@ export class ReplicaComparer {
     return this.#stateByGroup.get(group)?.difference;
   }
 
-  /** Compares the replicas of a Raft group that this node leads. `deadline` is monotonic ms. @throws ConcordError */
+  /** Compares the replicas of a Raft group that this node leads. `deadline` is monotonic ms. */
   requestComparison(replica: Replica, deadline: number, respond: ComparisonCallback): void {
     const { id, log, configuration } = replica.raft;
-    const outdated = replica.findOutdatedMember(RULES_V4);
-    if (outdated !== '')
-      throw new ConcordError('UNKNOWN_COMMAND', `cannot compare replicas until ${outdated} runs 0.3.0 or later`);
     if (replica.stopped !== null) {
       respond(null, compareDigests(replica.applied, new Map(), configuration));
       return;
@@ -177,7 +174,7 @@ export class ReplicaComparer {
       const canCompare = replica.raft.isEstablishedLeader && !replica.suspended;
       const hasPeers = otherMembers(replica, this.#host.self).length > 0;
       if (!isUrgent && !hasPeers) group.nextComparisonAt = now + this.#interval_ms;
-      else if (canCompare && (isUrgent || this.#digester.isIdle) && replica.findOutdatedMember(RULES_V4) === '') {
+      else if (canCompare && (isUrgent || this.#digester.isIdle)) {
         replica.propose(toProposal(encodeDigestEntry(), RULES_V4), null);
         group.nextComparisonAt = now + PEER_DIGEST_WAIT_MS;
       }

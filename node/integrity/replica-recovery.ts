@@ -222,11 +222,10 @@ export class ReplicaRecovery {
   /** Only the leader can send a snapshot beyond this replica's log. If this replica leads, it first transfers that. */
   #requestLeaderSnapshot(recovery: RecoveryState, now: number): void {
     const { storage } = this.#host;
-    const { id: group, leader, commit } = recovery.replica.raft;
+    const { id: group, leader } = recovery.replica.raft;
     if (!this.#hasNeededState(recovery, leader) || storage.snapshotReceiver.isReceiving(group)) return;
     // An older checkpoint could contain data that was deleted to make the snapshot fit.
     const index = recovery.reports.get(leader)?.applied ?? 0;
-    if (commit < index && !storage.canRequestSnapshot(recovery.replica)) return;
     recovery.source = leader;
     recovery.nextRebuildAt = now + SNAPSHOT_REQUEST_INTERVAL_MS;
     this.#host.send(leader, { kind: 'rebuild_request', group, index });
@@ -236,9 +235,7 @@ export class ReplicaRecovery {
     const { raft } = recovery.replica;
     if (!raft.isLeader) return;
     const reports = this.#freshReports(recovery);
-    // Older releases crash on an exception, so a connected member of an older release cannot be stopped.
-    const isRunning = (id: NodeId) =>
-      this.#host.isOutdated(id) || (reports.get(id)?.stopped === false && this.#hasNeededState(recovery, id));
+    const isRunning = (id: NodeId) => reports.get(id)?.stopped === false && this.#hasNeededState(recovery, id);
     const now = this.#host.now();
     const target = raft.bestTransferTarget(now, isRunning);
     if (target !== '' && raft.transferLeadership(target, now)) this.#host.notifyChanged();

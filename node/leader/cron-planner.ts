@@ -4,13 +4,7 @@
  */
 import { clipText } from '../../protocol/encoding/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
-import {
-  encodeCronPlanEntry,
-  encodePlanEntry,
-  PLANS_PER_ENTRY_MAX,
-  type PlannedCronRun,
-  WALL_PLANS_MAX,
-} from '../engine/log-entries.js';
+import { encodeCronPlanEntry, type PlannedCronRun, WALL_PLANS_MAX } from '../engine/log-entries.js';
 import { RULES_V4 } from '../engine/rules.js';
 import type { UnplannedSchedule } from '../engine/service.js';
 import { compareStrings } from '../engine/tables/table-keys.js';
@@ -19,7 +13,6 @@ import { ShardQueueService } from '../services/queues/queues.js';
 import type { ScheduleDueKey, Schedules } from '../services/queues/schedules/schedules.js';
 import { type NextRun, planRun, reviewRun } from './next-run.js';
 
-const PLAN_ENTRY_VERSION = 3;
 /** Delay before a plan entry is proposed again, because a leadership transfer can drop the first proposal. */
 const PLAN_REPROPOSE_DELAY_MS = 2000;
 /** Retry delay if the wall-clock time is unknown, or if no waiting schedule can be planned. */
@@ -30,7 +23,7 @@ const PLANNING_SLICE_MS = 5;
 const ENTRY_CHARACTERS_MAX = 100_000;
 /** The planner reviews all plans if the logged wall-clock time moves back by more than this. */
 const CLOCK_SET_BACK_MS = 1000;
-/** Maximum number of schedule problems that a leader logs per term. `queue.schedules` lists all of them. */
+/** Maximum number of schedule problems that a leader logs per term. `schedule.list` lists all of them. */
 const LOGGED_PROBLEMS_MAX = 100;
 /** A schedule counts as frequent, and is planned before the others, if its runs are at most this far apart. */
 const FREQUENT_SCHEDULE_PERIOD_MS = 2000;
@@ -44,18 +37,16 @@ export type ProblemReporter = (fields: { group: string; queue: string; schedule:
 class PlanBatch {
   readonly plans: PlannedCronRun[] = [];
   #characters = 0;
-  readonly #plans_max: number;
   readonly #shard: Replica;
   readonly #deadline: number;
 
-  constructor(shard: Replica, plans_max: number) {
+  constructor(shard: Replica) {
     this.#shard = shard;
-    this.#plans_max = plans_max;
     this.#deadline = shard.time + PLANNING_SLICE_MS;
   }
 
   get isClosed(): boolean {
-    const isFull = this.plans.length >= this.#plans_max || this.#characters >= ENTRY_CHARACTERS_MAX;
+    const isFull = this.plans.length >= WALL_PLANS_MAX || this.#characters >= ENTRY_CHARACTERS_MAX;
     return isFull || this.#shard.time >= this.#deadline;
   }
 
@@ -102,8 +93,9 @@ export class CronPlanner {
 
   /** Returns the time of the next check. Also detects schedules that entries applied since have left without a plan. */
   deadline(): number {
-    const { raft, applied, suspended } = this.#shard;
-    if (!raft.isEstablishedLeader || suspended) return Number.POSITIVE_INFINITY;
+    const { raft, applied, suspended, machine } = this.#shard;
+    // A shard begins with rules that have no wall-clock plans. Its leader's first proposal switches them.
+    if (!raft.isEstablishedLeader || suspended || machine.rules.version < RULES_V4) return Number.POSITIVE_INFINITY;
     if (raft.term !== this.#term) this.#startTerm(raft.term);
     const schedules = applied === this.#lastCheckedIndex ? undefined : this.#currentSchedules();
     if (schedules === undefined) return this.#nextCheckAt;
@@ -122,12 +114,8 @@ export class CronPlanner {
     return this.#shard.machine.service(ShardQueueService)?.schedules;
   }
 
-  get #usesWallClock(): boolean {
-    return this.#shard.machine.rules.version >= RULES_V4;
-  }
-
   get #isReviewing(): boolean {
-    return this.#reviewCursor !== undefined && this.#usesWallClock;
+    return this.#reviewCursor !== undefined;
   }
 
   #startTerm(term: number): void {
@@ -171,22 +159,17 @@ export class CronPlanner {
       return;
     }
     const review = this.#reviewCursor;
-    const batch = new PlanBatch(shard, this.#usesWallClock ? WALL_PLANS_MAX : PLANS_PER_ENTRY_MAX);
+    const batch = new PlanBatch(shard);
     this.#lastPassWasReview = this.#isReviewing && !this.#lastPassWasReview;
     if (this.#lastPassWasReview) this.#reviewPlans(schedules, wall, batch);
     else this.#planUnplanned(schedules, wall, batch);
     if (batch.plans.length === 0) {
-      if (this.#isReviewing || (this.#usesWallClock && schedules.hasUnplannedCrons)) this.#nextCheckAt = now + 1;
-      else if (!schedules.hasUnplannedCrons) this.#nextCheckAt = Number.POSITIVE_INFINITY;
+      this.#nextCheckAt = this.#isReviewing || schedules.hasUnplannedCrons ? now + 1 : Number.POSITIVE_INFINITY;
       return;
     }
     this.#planInFlight = { applied: schedules.appliedPlanCount, cut: schedules.truncatedPlanCount, review };
     this.#nextCheckAt = now + PLAN_REPROPOSE_DELAY_MS;
-    if (this.#usesWallClock) shard.propose(toProposal(encodeCronPlanEntry(batch.plans), RULES_V4), null);
-    else {
-      const plans = batch.plans.map(([queue, name, made, , next]) => [queue, name, made, next] as const);
-      shard.propose(toProposal(encodePlanEntry(wall, plans), PLAN_ENTRY_VERSION), null);
-    }
+    shard.propose(toProposal(encodeCronPlanEntry(batch.plans), RULES_V4), null);
   }
 
   #planUnplanned(schedules: Schedules, wall: number, batch: PlanBatch): void {
@@ -208,15 +191,12 @@ export class CronPlanner {
 
   #planSchedule(schedule: UnplannedSchedule, wall: number, batch: PlanBatch): void {
     const { queue, name, timingIndex, lastRunAt } = schedule;
-    const usesWallClock = this.#usesWallClock;
-    // A legacy `'plan'` entry cannot express an overdue run, and would end a schedule that cannot be computed.
-    const run = planRun(usesWallClock || lastRunAt > wall ? schedule : { ...schedule, lastRunAt: 0 }, wall);
-    if (usesWallClock || !run.isBlocked) batch.add(schedule, run);
+    const run = planRun(schedule, wall);
+    batch.add(schedule, run);
     this.#reportProblem(schedule, run.problem);
     this.#frequentSchedules.delete(timingIndex);
     const { next } = run;
     if (
-      usesWallClock &&
       next !== 0 &&
       next - (lastRunAt || wall) <= FREQUENT_SCHEDULE_PERIOD_MS &&
       this.#frequentSchedules.size < FREQUENT_SCHEDULES_MAX

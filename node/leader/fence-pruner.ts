@@ -14,7 +14,6 @@
  */
 
 import type { Fence } from '../../protocol/schema/fence.js';
-import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { firstItems } from '../engine/entry-budget.js';
 import type { FencingTokens } from '../engine/fences.js';
 import { EXEMPTIONS_PER_ENTRY_MAX, type ExemptionChanges, encodeTokenFloorEntry } from '../engine/log-entries.js';
@@ -106,9 +105,7 @@ export class FencePruner {
     const plan = this.#planner.plan(fences, applied + 1, view, this.#exemptionCapacity(view));
     const listed = Math.max(plan.held.length, plan.released.length);
     if (listed === 0 && fences.lowestToken >= plan.floor) return;
-    const proposals = this.#canExempt()
-      ? splitPlan(plan).map((part) => toProposal(encodeTokenFloorEntry(part.floor, part), RULES_V9))
-      : [toProposal(encodeTokenFloorEntry(plan.floor))];
+    const proposals = splitPlan(plan).map((part) => toProposal(encodeTokenFloorEntry(part.floor, part), RULES_V9));
     if (listed >= EXEMPTIONS_PER_ENTRY_MAX) this.#continueAfterIndex = raft.log.last + proposals.length;
     for (const proposal of proposals) this.#replica.propose(proposal, null);
   }
@@ -120,7 +117,6 @@ export class FencePruner {
   #shouldPrune(): boolean {
     const { size, exemptTokens } = this.#replica.machine.fences;
     if (size + exemptTokens.size <= FENCE_PRUNE_THRESHOLD || !this.#replica.raft.isEstablishedLeader) return false;
-    if (this.#replica.raft.id === COORDINATION_GROUP && !this.#canExempt()) return false;
     if (size > FENCE_PRUNE_THRESHOLD) return true;
     return exemptTokens.size > FENCE_PRUNE_THRESHOLD + (this.#viewLocks()?.held.count ?? Number.POSITIVE_INFINITY);
   }
@@ -129,11 +125,7 @@ export class FencePruner {
   #exemptionCapacity({ held }: HeldTokenView): number {
     const { size, exemptTokens, locks_max } = this.#replica.machine.fences;
     const missingCount = Math.max(0, held.count - exemptTokens.size);
-    if (!this.#canExempt() || size <= FENCE_PRUNE_THRESHOLD + Math.min(missingCount, locks_max / 2)) return 0;
+    if (size <= FENCE_PRUNE_THRESHOLD + Math.min(missingCount, locks_max / 2)) return 0;
     return Math.min(ADDED_EXEMPTIONS_MAX, locks_max - exemptTokens.size);
-  }
-
-  #canExempt(): boolean {
-    return this.#replica.machine.rules.version >= RULES_V9;
   }
 }

@@ -16,7 +16,7 @@ import type { UserService } from '../services/users/users.js';
 
 /** Interval at which a new leader checks whether it has caught up enough to recheck the sessions' permissions. */
 const CATCH_UP_POLL_MS = 10;
-/** Retry delay while a member runs release 0.2.0, which cannot apply revocations, or while group `c` is stopped. */
+/** Retry delay while group `c` is stopped. */
 const POSTPONED_RETRY_MS = 500;
 
 export interface RevokerHost extends SessionsProvider {
@@ -44,7 +44,7 @@ export class PermissionRevoker {
     const replica = this.#replica;
     // A restarted node replays old revocations, and those permissions may have been granted again since.
     const isCurrent = this.#host.coordination.hasCaughtUp && replica.stopped === null;
-    if (!isCurrent || !replica.raft.isLeader || replica.findOutdatedMember(RULES_V4) !== '') this.reset();
+    if (!isCurrent || !replica.raft.isLeader) this.reset();
     else for (const entry of encodeRevokeEntries(revocations)) replica.propose(toProposal(entry, RULES_V4), null);
   }
 
@@ -63,8 +63,7 @@ export class PermissionRevoker {
     if (!raft.isLeader || raft.term === this.#claimsVerifiedInTerm) return;
     const { coordination, requiresLogin, users } = this.#host;
     if (!requiresLogin && users.size === 0) return;
-    if (coordination.stopped !== null || replica.findOutdatedMember(RULES_V4) !== '')
-      this.#retryAt = now + POSTPONED_RETRY_MS;
+    if (coordination.stopped !== null) this.#retryAt = now + POSTPONED_RETRY_MS;
     else if (
       coordination.suspended ||
       !coordination.hasCaughtUp ||

@@ -45,7 +45,7 @@ export class AddressReporter {
     const address = this.#advertisedAddress();
     // A cluster map that is still being replayed can contain any former address of this node.
     if (member === undefined || member.state === 'removed' || clusterMap.changedIndex < members.identity.asOf) return;
-    if (member.address === address || members.features.findOutdatedMember(MEMBER_MOVE.since) !== '') return;
+    if (member.address === address) return;
     this.#nextCheckAt = Number.POSITIVE_INFINITY;
     this.#session.runCommand(MEMBER_MOVE.number, encode([member.id, address, members.identity.incarnation]), () => {
       this.#nextCheckAt = now + CHECK_INTERVAL_MS;

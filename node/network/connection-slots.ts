@@ -26,7 +26,7 @@ const OPERATOR_CONNECTIONS = 32;
 const CONNECTIONS_PER_MEMBER = 4;
 
 export interface ConnectionLimits {
-  /** The part of `established` that is admitted even if the connections are proxied, as up to release 0.8.0. */
+  /** The part of `established` that is admitted even if the connections are proxied. */
   readonly guaranteed: number;
   /** The connections of peers and new clients. */
   readonly established: number;

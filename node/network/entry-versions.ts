@@ -4,6 +4,7 @@
  */
 import { ConcordError } from '../../protocol/errors.js';
 import { ownValue } from '../../protocol/util/records.js';
+import { OLDEST_PEER_ENTRY_VERSION } from '../../protocol/wire/version-floor.js';
 import { versionOfBootId } from '../storage/boot-ids.js';
 
 export interface VersionSources {
@@ -31,7 +32,8 @@ export function entryVersionOf(id: string, { announced, bootIds, relayed }: Vers
  * announcement counts, or its last boot ID if this node has restarted; otherwise no new feature would work while any
  * member is down. Versions of members that joined later are relayed by peers. An unknown version counts as outdated
  * only for a voter, because a stopped learner delays nothing. A member that is known to be older always counts, because
- * a Raft group can move to it at any time.
+ * a Raft group can move to it at any time. Every member counts as supporting `OLDEST_PEER_ENTRY_VERSION`, whatever it
+ * ran last, because it can return only with that version.
  */
 export function findOutdatedMember(
   members: readonly string[],
@@ -39,6 +41,7 @@ export function findOutdatedMember(
   version: number,
   isVoter: (id: string) => boolean,
 ): string {
+  if (version <= OLDEST_PEER_ENTRY_VERSION) return '';
   const isOutdated = (id: string) => {
     const supported = entryVersionOf(id, sources);
     return supported === undefined ? isVoter(id) : supported < version;

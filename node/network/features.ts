@@ -1,10 +1,11 @@
 /** The `name:value` features that members exchange in `hello` and `welcome`. Every release ignores unknown names. */
 import { ownValue } from '../../protocol/util/records.js';
+import { OLDEST_PEER_ENTRY_VERSION } from '../../protocol/wire/version-floor.js';
 import { NEWEST_ENTRY_VERSION } from '../raft/entry-batch.js';
 import type { Identity } from '../storage/identity.js';
 import { entryVersionOf, findOutdatedMember, type VersionSources } from './entry-versions.js';
 
-/** Maximum number of other members' versions in one `hello`: the first release accepts only 64 features. */
+/** Maximum number of other members' versions in one `hello`, which can have 64 features. */
 const RELAYED_VERSIONS_MAX = 56;
 /** A `welcome` for a client has the same limit, and more features of other kinds. */
 const CLIENT_VERSIONS_MAX = 32;
@@ -19,6 +20,11 @@ type Feature = 'start' | 'met' | 'election_ms' | 'entries' | `entries_of_${strin
 /** Returns the value of a feature, or '' if the peer did not send it. */
 export function featureValue(features: readonly string[], name: Feature): string {
   return features.find((feature) => feature.startsWith(`${name}:`))?.slice(name.length + 1) ?? '';
+}
+
+/** Returns the highest log entry version that the sender supports. The first release does not announce it. */
+export function announcedVersion(features: readonly string[]): number {
+  return Number(featureValue(features, 'entries')) || 1;
 }
 
 function parseRelayedVersions(features: readonly string[]): [id: string, version: number][] {
@@ -61,18 +67,16 @@ export class MemberFeatures {
 
   /** Lists this node's version and those of the oldest peers. A peer that is down could return with any version. */
   versionsForClients(connectedPeers: readonly string[]): string[] {
-    const versionOf = (id: string) => this.#announcedVersions.get(id) ?? 1;
     const older = connectedPeers
       .filter((id) => !this.supports(id, NEWEST_ENTRY_VERSION))
-      .sort((a, b) => versionOf(a) - versionOf(b))
-      .map((id) => `entries_of_${id}:${versionOf(id)}`);
+      .sort((a, b) => this.#versionOf(a) - this.#versionOf(b))
+      .map((id) => `entries_of_${id}:${this.#versionOf(id)}`);
     return [`entries:${NEWEST_ENTRY_VERSION}`, ...older.slice(0, CLIENT_VERSIONS_MAX)];
   }
 
   record(peer: string, features: readonly string[]): void {
     this.#featuresByPeer.set(peer, features);
-    // The first release does not send the `entries` feature.
-    this.#announcedVersions.set(peer, Number(featureValue(features, 'entries')) || 1);
+    this.#announcedVersions.set(peer, announcedVersion(features));
     this.#relayedVersions = new Map([...this.#featuresByPeer.values()].flatMap(parseRelayedVersions));
   }
 
@@ -92,12 +96,16 @@ export class MemberFeatures {
 
   /** Returns true if the member supports log entries of `version`, and the messages introduced with that version. */
   supports(peer: string, version: number): boolean {
-    return (this.#announcedVersions.get(peer) ?? 1) >= version;
+    return this.#versionOf(peer) >= version;
   }
 
   /** Returns a member that could not replicate log entries of `version`, or '' if there is none. */
   findOutdatedMember(version: number, isVoter: (id: string) => boolean = () => true): string {
     return findOutdatedMember(Object.keys(this.#identity().members), this.#versionSources(), version, isVoter);
+  }
+
+  #versionOf(peer: string): number {
+    return this.#announcedVersions.get(peer) ?? OLDEST_PEER_ENTRY_VERSION;
   }
 
   #versionSources(): VersionSources {

@@ -2,6 +2,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { RoundTrip } from '../../protocol/schema/node-state.js';
 import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
+import { RULES_V10 } from '../engine/rules.js';
 import type { Environment } from '../environment/environment.js';
 import type { MemberFeatures } from './features.js';
 import {
@@ -14,26 +15,10 @@ import {
 import type { MemberClocks } from './member-clocks.js';
 import type { PeerLinks } from './peer-links.js';
 
-/** The log entry version that introduced each gossip message. From version 4, nodes also send pongs during a frame. */
-export const MESSAGE_VERSIONS = {
-  room: 2,
-  behind: 3,
-  clock_ask: 3,
-  addresses: 4,
-  pressure: 6,
-  key_pressure: 8,
-  eviction_budget: 9,
-  latency: 9,
-  direct_addresses: 9,
-  path_stalled: 10,
-} as const;
-
 /** Time that a link's idle timeout allows for a ping and its pong, in addition to the election timeout. */
 const PING_ALLOWANCE_MS = 1000;
 /** Link timeouts assume at least this election timeout, because reconnecting costs more than a short stall. */
 export const ELECTION_MS_MIN = 1000;
-/** While a member of release 0.2.0 receives a large frame, it may send only a `clock_ask` at this interval. */
-const LEGACY_EXTRA_IDLE_MS = 5000;
 
 export type BudgetReport = MessageOf<'eviction_budget'>;
 export type PressureReport = MessageOf<'pressure'>;
@@ -51,8 +36,6 @@ export class Gossip {
   readonly #keyPressureByPeer = new Map<string, number>();
   readonly #evictionBudgetByPeer = new Map<string, BudgetReport>();
   readonly #latencyByPeer = new Map<string, LatencyReport>();
-  /** The peers to which this node reports that it is behind even if it is not, so that they give it no leadership. */
-  readonly #declinedPeers = new Set<string>();
   #sentLatency = EMPTY_REPORT;
   #evictionBudget: BudgetReport | undefined;
   #keyPressure = 0;
@@ -95,7 +78,7 @@ export class Gossip {
   setLowOnSpace(isLow: boolean): void {
     if (isLow === this.#isLowOnSpace) return;
     this.#isLowOnSpace = isLow;
-    for (const peer of this.#peers.connected()) this.#send(peer, { kind: 'room', lacking: isLow });
+    this.#broadcast({ kind: 'room', lacking: isLow });
   }
 
   pressureOf(peer: string): PressureReport {
@@ -105,7 +88,7 @@ export class Gossip {
   setPressure(report: PressureReport): void {
     if (isDeepStrictEqual(report, this.#pressure)) return;
     this.#pressure = report;
-    for (const peer of this.#peers.connected()) this.#send(peer, report);
+    this.#broadcast(report);
   }
 
   get hasAnyPeerKeyPressure(): boolean {
@@ -119,11 +102,7 @@ export class Gossip {
   setKeyPressure(level: number): void {
     if (level === this.#keyPressure) return;
     this.#keyPressure = level;
-    for (const peer of this.#peers.connected()) this.#send(peer, { kind: 'key_pressure', level });
-  }
-
-  canReportEvictionBudget(peer: string): boolean {
-    return this.#features.supports(peer, MESSAGE_VERSIONS.eviction_budget);
+    this.#broadcast({ kind: 'key_pressure', level });
   }
 
   evictionBudgetOf(peer: string): BudgetReport | undefined {
@@ -132,7 +111,7 @@ export class Gossip {
 
   setEvictionBudget(report: BudgetReport): void {
     this.#evictionBudget = report;
-    for (const peer of this.#peers.connected()) this.#send(peer, report);
+    this.#broadcast(report);
   }
 
   latencyOf(peer: string): LatencyReport | undefined {
@@ -143,8 +122,7 @@ export class Gossip {
   setLatency(report: LatencyReport): boolean {
     if (!hasChangedMaterially(this.#sentLatency, report, (peer) => this.#peers.isUp(peer))) return false;
     this.#sentLatency = report;
-    const message = encodeLatencyReport(report);
-    for (const peer of this.#peers.connected()) this.#send(peer, message);
+    this.#broadcast(encodeLatencyReport(report));
     return true;
   }
 
@@ -159,7 +137,9 @@ export class Gossip {
   }
 
   reportStalledPath(member: string): void {
-    for (const peer of this.#peers.connected()) if (peer !== member) this.#send(peer, { kind: 'path_stalled', member });
+    for (const peer of this.#peers.connected())
+      if (peer !== member && this.#features.supports(peer, RULES_V10))
+        this.#peers.send(peer, { kind: 'path_stalled', member });
   }
 
   isPeerBehind(peer: string): boolean {
@@ -170,51 +150,39 @@ export class Gossip {
     if (isBehind === this.#isBehind) return;
     this.#isBehind = isBehind;
     this.#isStarting &&= isBehind;
-    for (const peer of this.#peers.connected()) this.#sendBehind(peer);
-  }
-
-  /** Asks a peer to transfer no leadership to this node, until the link closes or `isDeclined` is false. */
-  setLeadershipDeclined(peer: string, isDeclined: boolean): void {
-    if (isDeclined === this.#declinedPeers.has(peer)) return;
-    if (isDeclined) this.#declinedPeers.add(peer);
-    else this.#declinedPeers.delete(peer);
-    this.#sendBehind(peer);
+    this.#broadcastBehind();
   }
 
   /** While set, peers give this node no leadership, because clients could reach it only through relays. */
   setAwaitsClients(awaitsClients: boolean): void {
     if (awaitsClients === this.#awaitsClients) return;
     this.#awaitsClients = awaitsClients;
-    for (const peer of this.#peers.connected()) this.#sendBehind(peer);
+    this.#broadcastBehind();
   }
 
-  #sendBehind(peer: string): void {
-    this.#send(peer, { kind: 'behind', is: this.#isBehind || this.#awaitsClients || this.#declinedPeers.has(peer) });
+  #broadcastBehind(): void {
+    this.#broadcast({ kind: 'behind', is: this.#isBehind || this.#awaitsClients });
   }
 
   /** Returns how long a healthy link to the member can be idle, in ms. */
   idleTimeoutOf(peer: string): number {
     const peer_ms = this.#features.electionTimeoutOf(peer);
     const election_ms = Math.max(ELECTION_MS_MIN, this.#election_ms, Number.isFinite(peer_ms) ? peer_ms : 0);
-    return (
-      election_ms +
-      PING_ALLOWANCE_MS +
-      (this.#features.supports(peer, MESSAGE_VERSIONS.addresses) ? 0 : LEGACY_EXTRA_IDLE_MS)
-    );
+    return election_ms + PING_ALLOWANCE_MS;
   }
 
   onLinkUp(peer: string, isBootstrapped: boolean): void {
-    if (this.#isLowOnSpace) this.#send(peer, { kind: 'room', lacking: true });
-    if (this.#pressure.level > 0) this.#send(peer, this.#pressure);
-    if (this.#keyPressure > 0) this.#send(peer, { kind: 'key_pressure', level: this.#keyPressure });
-    if (this.#evictionBudget !== undefined) this.#send(peer, this.#evictionBudget);
-    if (this.#sentLatency !== EMPTY_REPORT) this.#send(peer, encodeLatencyReport(this.#sentLatency));
-    if (this.#isBehind || this.#awaitsClients) this.#send(peer, { kind: 'behind', is: true });
+    if (this.#isLowOnSpace) this.#peers.send(peer, { kind: 'room', lacking: true });
+    if (this.#pressure.level > 0) this.#peers.send(peer, this.#pressure);
+    if (this.#keyPressure > 0) this.#peers.send(peer, { kind: 'key_pressure', level: this.#keyPressure });
+    if (this.#evictionBudget !== undefined) this.#peers.send(peer, this.#evictionBudget);
+    if (this.#sentLatency !== EMPTY_REPORT) this.#peers.send(peer, encodeLatencyReport(this.#sentLatency));
+    if (this.#isBehind || this.#awaitsClients) this.#peers.send(peer, { kind: 'behind', is: true });
     // The clock request precedes all Raft messages, so a member that votes for this node has reported its clock.
-    if (this.#features.supports(peer, MESSAGE_VERSIONS.clock_ask)) this.#clocks.onLinkUp(peer);
+    this.#clocks.onLinkUp(peer);
     const others = this.#peers.connected().filter((id) => id !== peer);
     if (isBootstrapped && others.length > 0)
-      this.#send(peer, { kind: 'addresses', members: others.map((id) => [id, this.#peers.addressOf(id)]) });
+      this.#peers.send(peer, { kind: 'addresses', members: others.map((id) => [id, this.#peers.addressOf(id)]) });
   }
 
   onLinkDown(peer: string): void {
@@ -224,7 +192,6 @@ export class Gossip {
     this.#keyPressureByPeer.delete(peer);
     this.#evictionBudgetByPeer.delete(peer);
     this.#latencyByPeer.delete(peer);
-    this.#declinedPeers.delete(peer);
     this.#clocks.onLinkDown(peer);
   }
 
@@ -270,7 +237,7 @@ export class Gossip {
     }
   }
 
-  #send(peer: string, message: WireMessage & { readonly kind: keyof typeof MESSAGE_VERSIONS }): void {
-    if (this.#features.supports(peer, MESSAGE_VERSIONS[message.kind])) this.#peers.send(peer, message);
+  #broadcast(message: WireMessage): void {
+    for (const peer of this.#peers.connected()) this.#peers.send(peer, message);
   }
 }

@@ -8,6 +8,7 @@ import { FILE_CLIENT_PREFIX } from '../../protocol/schema/services/files.js';
 import { ownValue } from '../../protocol/util/records.js';
 import type { CloseReason, Connection } from '../../protocol/wire/connection.js';
 import { type MessageOf, PROTOCOL_VERSION, type WireMessage } from '../../protocol/wire/messages.js';
+import { OLDEST_PEER_ENTRY_VERSION, OLDEST_PEER_RELEASE } from '../../protocol/wire/version-floor.js';
 import type { JoiningNode } from '../engine/log-entries.js';
 import type { Environment } from '../environment/environment.js';
 import { isOlderCopy } from '../storage/boot-ids.js';
@@ -21,7 +22,7 @@ import {
   ShardCountConflict,
 } from './bootstrap.js';
 import { DirectAddresses } from './direct-addresses.js';
-import { featureValue, MemberFeatures } from './features.js';
+import { announcedVersion, featureValue, MemberFeatures } from './features.js';
 import { ELECTION_MS_MIN, Gossip } from './gossip.js';
 import type { LinkFailureHandlers } from './link-failures.js';
 import type { LinkFaultInjector } from './link-fault-injector.js';
@@ -142,7 +143,7 @@ export class Membership {
       onClockJump: () => handlers.onClockJump(),
     });
     this.gossip = new Gossip(env, this, raft.election_ms);
-    this.directAddresses = new DirectAddresses(env.scheduler, this, (addresses) => {
+    this.directAddresses = new DirectAddresses(env.scheduler, this.peers, (addresses) => {
       if (this.#bootstrap.recordDirectAddresses(addresses)) this.#persistIdentity(() => {});
     });
   }
@@ -256,16 +257,14 @@ export class Membership {
   }
 
   /**
-   * Records a member's features. They include the latest boot ID of this node that the member has seen. If this node
+   * Checks a member's features. They include the latest boot ID of this node that the member has seen. If this node
    * does not know that boot ID, its data directory is an outdated copy, and it stops.
    */
   #acceptFeatures({ id, features }: Pick<MessageOf<'hello'>, 'id' | 'features'>): ConcordError | null {
     const { starts, repairing, shards, bootstrapped } = this.identity;
     const isResyncing = repairing.length > 0 && repairing.length >= allGroupNames(shards).length;
-    if (isResyncing || !isOlderCopy(starts, featureValue(features, 'met'), this.features.has(id))) {
-      this.features.record(id, features);
-      return null;
-    }
+    if (isResyncing || !isOlderCopy(starts, featureValue(features, 'met'), this.features.has(id)))
+      return this.#acceptRelease(id, features);
     const self = this.#options.id;
     const error = bootstrapped
       ? new OlderCopyError(`${id} has seen a more recent start of ${self} than the data directory records`)
@@ -278,6 +277,20 @@ export class Membership {
       'STOPPING',
       `${self} was started on an outdated copy of its data directory and is restarting to resync`,
     );
+  }
+
+  /** Records a member's features, unless its release is too old. Both nodes log the error, so it names both. */
+  #acceptRelease(id: string, features: readonly string[]): ConcordError | null {
+    if (announcedVersion(features) >= OLDEST_PEER_ENTRY_VERSION) {
+      this.features.record(id, features);
+      return null;
+    }
+    const error = new ConcordError(
+      'VERSION',
+      `${id} runs a release before ${OLDEST_PEER_RELEASE}, which is too old for ${this.#options.id}: first upgrade every older node to ${OLDEST_PEER_RELEASE}, or stop all nodes and upgrade them together`,
+    );
+    this.#reportRejection(id, error);
+    return error;
   }
 
   // Record a member's new boot ID only after sending it the previous one, which lets it detect outdated data.

@@ -5,7 +5,6 @@ import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { toLocalAddress } from '../../protocol/platform/address.js';
 import type { Listener, Socket, SocketHandlers, Timer } from '../../protocol/platform/env.js';
-import { OPERATIONS } from '../../protocol/schema/operations.js';
 import { ownValue } from '../../protocol/util/records.js';
 import { findClaim } from '../../protocol/wire/client-claims.js';
 import { accept, type Connection } from '../../protocol/wire/connection.js';
@@ -382,10 +381,9 @@ export class NodeNetwork {
   }
 
   #clientFeatures({ features }: MessageOf<'hello'>): string[] {
-    const outdated = this.members.features.findOutdatedMember(OPERATIONS['queue.batch'].since);
     return [
       FEATURE_APPENDS,
-      ...(outdated === '' ? [FEATURE_BATCHES] : []),
+      FEATURE_BATCHES,
       FEATURE_PONGS,
       FEATURE_RESERVE,
       FEATURE_SUBSCRIPTIONS,

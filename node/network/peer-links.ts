@@ -40,8 +40,11 @@ const PASSIVE_DIAL_DELAY_MS = 3000;
 const DIALLER_HEAD_START_MS = 400;
 /** The failures which show that a member does not listen at an address. */
 const VACATED_CAUSES: ReadonlySet<FailureCause> = new Set(['refused', 'wrong_node', 'wrong_cluster', 'certificate']);
-/** Longer retry delay after a failed DNS lookup, because other processes share the resolver. */
-const DNS_RETRY_MS = 700;
+/**
+ * Longer retry delay after a failed DNS lookup, because other processes share the resolver, and for a member whose
+ * release is too old, because that member accepts and logs every attempt.
+ */
+const SLOW_RETRY_MS = 700;
 /** The correlation IDs of pings wrap at this number, below which they take one byte. */
 const PING_IDS = 128;
 
@@ -85,8 +88,6 @@ interface PeerLink {
   hedge: Connection | null;
   hedgeTimer: Timer | null;
   hasEverConnected: boolean;
-  /** True if the member opened the current link. */
-  isInbound: boolean;
   readonly backoff: Backoff;
   redialTimer: Timer | null;
   disconnectCount: number;
@@ -209,10 +210,6 @@ export class PeerLinks {
     return this.#peers.get(id)?.connection?.localHost ?? '';
   }
 
-  isInbound(id: string): boolean {
-    return this.#peers.get(id)?.isInbound === true;
-  }
-
   /** Returns the member that advertises `address`, or else one for which this node would try that address. */
   memberAt(address: string): string | undefined {
     const candidates = [...this.#peers.values()].filter(({ addresses }) => addresses.all.includes(address));
@@ -313,8 +310,7 @@ export class PeerLinks {
     peer.hedgeTimer?.cancel();
     for (const attempt of [peer.dialling, peer.hedge]) if (attempt?.isConnecting) attempt.destroy();
     const previous = peer.addresses.advertised;
-    peer.isInbound = dialled === '';
-    const isObservable = peer.isInbound && hasHostName(advertised);
+    const isObservable = dialled === '' && hasHostName(advertised);
     const observed = isObservable ? directAddressOf(hostOf(connection.remote), advertised) : '';
     peer.addresses.onConnected(advertised, dialled, observed);
     if (!peer.hasEverConnected && previous !== '' && previous !== peer.addresses.advertised) this.#seeds.add(previous);
@@ -343,7 +339,8 @@ export class PeerLinks {
     }
     if (peer.dialling === connection) peer.dialling = null;
     if (peer.hedge === connection) peer.hedge = null;
-    this.#scheduleRedial(peer, connection.failureCause === 'dns' ? DNS_RETRY_MS : 0);
+    const isSlow = connection.failureCause === 'dns' || reason.error?.code === 'VERSION';
+    this.#scheduleRedial(peer, isSlow ? SLOW_RETRY_MS : 0);
   }
 
   #add(id: string, address: string): PeerLink | undefined {
@@ -356,7 +353,6 @@ export class PeerLinks {
       hedge: null,
       hedgeTimer: null,
       hasEverConnected: false,
-      isInbound: false,
       backoff: new Backoff(REDIAL_BACKOFF_MS_MIN, REDIAL_BACKOFF_MS_MAX),
       redialTimer: null,
       disconnectCount: 0,

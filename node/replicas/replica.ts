@@ -10,9 +10,9 @@ import { LIMITS } from '../../protocol/limits.js';
 import { CACHE_SERVICE } from '../../protocol/schema/services/cache.js';
 import type { BudgetVisitor } from '../../protocol/util/budget-visitor.js';
 import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
+import { OLDEST_PEER_ENTRY_VERSION } from '../../protocol/wire/version-floor.js';
 import { readArgument } from '../engine/fast-codec.js';
 import { ENTRY_KINDS, encodeTickEntry } from '../engine/log-entries.js';
-import { RULES_V4 } from '../engine/rules.js';
 import type { LogPosition, Outcome, ProposedCommand, ReadStep } from '../engine/service.js';
 import { isLargeValue, type Requester, sendFailure } from '../network/client.js';
 import { type EntryBatch, forEachEntry, lastIndexOf, NEWEST_ENTRY_VERSION } from '../raft/entry-batch.js';
@@ -48,7 +48,6 @@ const OUTCOME_COUNTERS = {
   pending: REQUEST_OUTCOMES.pending,
 } as const;
 const LINE_WATCH = CACHE_SERVICE.operations['line.watch'].number;
-const TIMESTAMPS_VERSION = 3;
 /** Log entry kinds below this number belong to the Raft core. */
 const FIRST_STATE_MACHINE_KIND = 16;
 
@@ -209,8 +208,7 @@ export class Replica {
    */
   findOutdatedMember(version: number): string {
     // The switch of the rules implies the row version below, and is cheap enough to check for every command.
-    const rules = this.#machine.rules.version;
-    if (version === 1 || (rules >= RULES_V4 && rules >= version)) return '';
+    if (this.#machine.rules.version >= version) return '';
     const member = this.#host.findOutdatedMember(this.raft, version);
     return member === '' || this.#machine.rowsVersion > version ? '' : member;
   }
@@ -404,8 +402,7 @@ export class Replica {
     this.#queuedBytes = 0;
     const timestamp = this.#timestampForBatch(isTickDue);
     if (timestamp !== undefined) {
-      const version = this.#newestSupportedRules() ?? TIMESTAMPS_VERSION;
-      const proposal = toProposal(this.#timestamps.encodeEntry(timestamp, version), version);
+      const proposal = toProposal(this.#timestamps.encodeEntry(timestamp), this.#newestSupportedRules());
       const kind = queue[0] !== undefined && isRevocation(queue[0]) ? ENTRY_KINDS.deferredDate : proposal.kind;
       queue.unshift({ proposal: { ...proposal, kind }, waiter: null });
     } else if (isTickDue) queue.push({ proposal: toProposal(encodeTickEntry()), waiter: null });
@@ -742,7 +739,7 @@ export class Replica {
     // the clocks were set, deadlines follow the jump until an entry records it.
     const needsTimestamp = machine.timeline.hasTimestamp
       ? this.#timestamps.isUrgent(machine.timeline.uncertainty_ms)
-      : machine.hasWallClockDeadline && this.findOutdatedMember(TIMESTAMPS_VERSION) === '';
+      : machine.hasWallClockDeadline;
     try {
       return needsTimestamp ? time : Math.min(machine.deadline(time, wall, uncertainty_ms), machine.idleDeadline());
     } catch (error) {
@@ -783,25 +780,22 @@ export class Replica {
   /** Returns true while a new leader delays its first proposal to learn how long the cluster was down. */
   #isWaitingForClocks(): boolean {
     const { raft } = this;
-    if (!raft.isLeader || !this.#timestamps.isFirstInTerm(raft.term) || this.#host.majorityWallTime(raft) !== undefined)
-      return false;
-    return this.findOutdatedMember(TIMESTAMPS_VERSION) === '';
+    return (
+      raft.isLeader && this.#timestamps.isFirstInTerm(raft.term) && this.#host.majorityWallTime(raft) === undefined
+    );
   }
 
   /** Returns the timestamp that must be logged before the next batch, or undefined if none is needed. */
   #timestampForBatch(isTickDue: boolean): ClockReading | undefined {
     if (!this.raft.isLeader) return undefined;
     const reading = this.#sampleClock();
-    if (!isTickDue && !this.#isSwitchDue() && !this.#timestamps.isEntryNeeded(reading)) return undefined;
-    if (this.findOutdatedMember(TIMESTAMPS_VERSION) === '') return reading;
-    this.#timestamps.onEntryOmitted();
-    return undefined;
+    return isTickDue || this.#isSwitchDue() || this.#timestamps.isEntryNeeded(reading) ? reading : undefined;
   }
 
   /** Returns true if all members support newer rules. The next timestamp entry switches the Raft group to them. */
   #isSwitchDue(): boolean {
     const rules = this.#machine.rules.version;
-    return rules < NEWEST_ENTRY_VERSION && rules < (this.#newestSupportedRules() ?? 0);
+    return rules < NEWEST_ENTRY_VERSION && rules < this.#newestSupportedRules();
   }
 
   /**
@@ -812,10 +806,10 @@ export class Replica {
     this.raft.holdReads(this.raft.isLeader && this.#stopInfo === null && this.#isSwitchDue(), now);
   }
 
-  #newestSupportedRules(): number | undefined {
-    for (let version = NEWEST_ENTRY_VERSION; version >= RULES_V4; version--)
+  #newestSupportedRules(): number {
+    for (let version = NEWEST_ENTRY_VERSION; version > OLDEST_PEER_ENTRY_VERSION; version--)
       if (this.findOutdatedMember(version) === '') return version;
-    return undefined;
+    return OLDEST_PEER_ENTRY_VERSION;
   }
 }
 

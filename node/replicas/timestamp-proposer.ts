@@ -4,7 +4,6 @@
  * longer agree, it advances with the leader's monotonic clock. This module performs no I/O.
  */
 import { encodeTimestampEntry } from '../engine/log-entries.js';
-import { RULES_V4 } from '../engine/rules.js';
 
 /** The leader logs a new timestamp once the time derived from the last one is wrong by this much. */
 const TIME_ERROR_MS_MAX = 100;
@@ -87,20 +86,12 @@ export class TimestampProposer {
     );
   }
 
-  /** Encodes a timestamp entry. Versions before 4 cannot express uncertainty, so they log such a time as unknown. */
-  encodeEntry({ wall, uncertainty_ms }: ClockReading, version: number): Buffer {
-    return uncertainty_ms > 0 && version < RULES_V4
-      ? encodeTimestampEntry(0, this.hasClockJumped)
-      : encodeTimestampEntry(wall, this.hasClockJumped, uncertainty_ms);
+  encodeEntry({ wall, uncertainty_ms }: ClockReading): Buffer {
+    return encodeTimestampEntry(wall, this.hasClockJumped, uncertainty_ms);
   }
 
   onProposed(reading: ClockReading): void {
     this.#lastProposed = reading;
     this.hasClockJumped = false;
-  }
-
-  /** Called if an outdated member prevented a batch's timestamp entry. The batch's deadlines must not fire early. */
-  onEntryOmitted(): void {
-    this.hasClockJumped = true;
   }
 }

@@ -29,7 +29,6 @@ import { withLeaderHint } from './redirects.js';
 
 const SESSION_OPEN = OPERATIONS['session.open'].number;
 const LINE_TAKE = OPERATIONS['line.take'].number;
-const LINE_PEEK_SINCE = OPERATIONS['line.peek'].since;
 const QUEUE_DEQUEUE = OPERATIONS['queue.dequeue'].number;
 
 export interface ProposerHost extends DiskHost {
@@ -127,8 +126,7 @@ export class CommandProposer {
     return (
       operation === LINE_TAKE &&
       ((this.#groups.sessions.find(session)?.ttl_ms ?? 0) > CACHE_SESSION_TTL_MS ||
-        (!replica.suspended && isUncachedKey(replica.machine, decodeEnvelope(bytes).name))) &&
-      replica.findOutdatedMember(LINE_PEEK_SINCE) === ''
+        (!replica.suspended && isUncachedKey(replica.machine, decodeEnvelope(bytes).name)))
     );
   }
 
@@ -156,8 +154,7 @@ function propose(
   const isNewReader =
     client.acceptsChunkedValues &&
     (traitsOf(operation).reservesMessages || operation === QUEUE_DEQUEUE) &&
-    !replica.machine.isChunkReader(session) &&
-    replica.findOutdatedMember(RULES_V8) === '';
+    !replica.machine.isChunkReader(session);
   if (isNewReader) {
     const entry = encodeChunkReaderEntry(Buffer.concat([Buffer.of(proposal.kind), proposal.payload]));
     replica.propose(toProposal(entry, Math.max(proposal.version ?? 1, RULES_V8)), waiter);

@@ -10,7 +10,7 @@ import { GIVEN_LINE } from '../../protocol/schema/services/cache.js';
 import type { BudgetVisitor } from '../../protocol/util/budget-visitor.js';
 import { decodeEnvelope, type Envelope } from '../../protocol/wire/envelope.js';
 import { readArgument } from '../engine/fast-codec.js';
-import { isUnsequenced, UNSEQUENCED_SINCE } from '../engine/unsequenced.js';
+import { isUnsequenced } from '../engine/unsequenced.js';
 import type { Groups } from '../groups/groups.js';
 import type { Requester } from '../network/client.js';
 import type { Replica } from '../replicas/replica.js';
@@ -221,9 +221,7 @@ export class CommandScheduler {
 
 /** True if the leader could propose the unsequenced command now, so that it can also precede a later command. */
 function canCombine({ replica, session }: PendingCommand): boolean {
-  return (
-    replica.raft.isLeader && replica.machine.hasLane(session) && replica.findOutdatedMember(UNSEQUENCED_SINCE) === ''
-  );
+  return replica.raft.isLeader && replica.machine.hasLane(session);
 }
 
 function parkingError(): ConcordError {

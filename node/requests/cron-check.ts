@@ -1,11 +1,10 @@
 /** Checks cron expressions on the leader. A state machine cannot, because time zone data differs between nodes. */
 
-import { findScheduleProblem, usesNewCronSyntax } from '../../protocol/cron/dialect.js';
+import { findScheduleProblem } from '../../protocol/cron/dialect.js';
 import { type FieldsOf, OPERATIONS } from '../../protocol/schema/operations.js';
 import { SCHEDULE } from '../../protocol/schema/services/queues/queue-fields.js';
 import { DEFAULT_QUEUE } from '../../protocol/schema/services/queues/queue-model.js';
 import { readArgument } from '../engine/fast-codec.js';
-import { RULES_V4 } from '../engine/rules.js';
 import type { Replica } from '../replicas/replica.js';
 import { ShardQueueService } from '../services/queues/queues.js';
 
@@ -25,10 +24,7 @@ export function findCronProblem(shard: Replica, queue: string, args: FieldsOf<'q
   const { cron, timezone } = args;
   const reason = findScheduleProblem(cron, timezone, shard.wall);
   // Accept an invalid schedule if it is already stored, because applications set their schedules at each start.
-  if (reason !== undefined) return isScheduleUnchanged(shard, queue || DEFAULT_QUEUE, args) ? undefined : reason;
-  const outdated = shard.findOutdatedMember(RULES_V4);
-  if (outdated === '' || !usesNewCronSyntax(cron)) return undefined;
-  return `cron expression \`${cron}\` needs release 0.3.0, which ${outdated} is not known to run: write a step as \`*/15\` or \`5-59/15\``;
+  return reason === undefined || isScheduleUnchanged(shard, queue || DEFAULT_QUEUE, args) ? undefined : reason;
 }
 
 function isScheduleUnchanged(

@@ -94,7 +94,6 @@ export class SlowMemberMonitor {
     const { options, groups, network } = this.#host;
     const { clusterMap, coordination } = groups;
     const { gossip } = network.members;
-    if (coordination.findOutdatedMember(SET_SLOW.since) !== '') return;
     const members = [...clusterMap.members()].map(
       ({ id }): JudgedMember => ({
         id,

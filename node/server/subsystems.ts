@@ -13,7 +13,6 @@ import { RenewalGate } from '../cache/renewal-gate.js';
 import { PressureController } from '../checkpoints/pressure-controller.js';
 import { StateStorage } from '../checkpoints/state-storage.js';
 import type { NodeHandlers, NodeOptions } from '../config/node-options.js';
-import { RULES_V4 } from '../engine/rules.js';
 import type { Environment } from '../environment/environment.js';
 import { rowsAfter, type StateStore } from '../environment/state-store.js';
 import { NodeFiles, type NodeFilesHost } from '../files/node-files.js';
@@ -64,8 +63,6 @@ import { MainLoop, type MainLoopHandlers } from './main-loop.js';
 import { PlacementManager } from './placement-manager.js';
 import { SlowMemberMonitor } from './slow-member-monitor.js';
 
-/** The first log entry format version whose nodes support the cache shutdown messages `stopping` and `needed`. */
-const CACHE_SHUTDOWN_SINCE = 3;
 const FILE_HOLDS_OPERATION = FILE_SERVICE.operations['file.holds'].number;
 const FILE_COPIES_OPERATION = FILE_SERVICE.operations['file.copies'].number;
 const FILE_PURGE_OPERATION = FILE_SERVICE.operations['file.purge'].number;
@@ -326,7 +323,6 @@ export class Subsystems {
       ensureConnected: (to) => this.network.peers.dialNow(to),
       peers: () => this.#members.peerIds(),
       isConnected: (peer) => this.network.peers.isUp(peer),
-      supports: (peer, version) => this.#members.features.supports(peer, version),
       isPeerLowOnSpace: (peer) =>
         this.network.peers.isUp(peer) && !this.#members.gossip.peersWithSpace().includes(peer),
       chunkBytes: () => this.files.store.usedBytes,
@@ -338,7 +334,6 @@ export class Subsystems {
 
   #createIntegrity(skipped: SkippedEntries): IntegrityManager {
     const { id, data, compare_ms = 0 } = this.options;
-    const isCurrent = (peer: string) => this.#members.features.supports(peer, RULES_V4);
     const host: IntegrityHost = {
       self: id,
       groups: this.groups,
@@ -347,9 +342,8 @@ export class Subsystems {
       notifyChanged: this.notifyStatusChanged,
       announceLeaders: () => this.redirects.announceLeaders(),
       logEvent: this.handlers.event,
-      peers: () => this.network.peers.connected().filter(isCurrent),
-      isOutdated: (peer) => this.network.peers.isUp(peer) && !isCurrent(peer),
-      send: (to, message) => isCurrent(to) && this.network.peers.send(to, message),
+      peers: () => this.network.peers.connected(),
+      send: (to, message) => this.network.peers.send(to, message),
       fatal: (error) => this.isHalted || this.fatal(error),
     };
     return new IntegrityManager(host, skipped, createStateCopier(this.env.files, this.stateStorage, data), compare_ms);
@@ -443,7 +437,6 @@ export class Subsystems {
         read: (client, message) => this.reads.read(client, message),
       },
       onRead: (key) => this.evictor.onRead(key),
-      findOutdatedMember: (version) => groups.coordination.findOutdatedMember(version),
       replicasOf: (group) => groups.clusterMap.placement(group)?.replicas ?? [],
       isWriteThrough: (key) => {
         const group = shardGroupName(shardOf(key, options.shards));
@@ -459,7 +452,6 @@ export class Subsystems {
         connected: () => this.network.peers.connected().sort(),
         isUp: (id) => this.network.peers.isUp(id),
         messagesReceivedFrom: (id) => this.#members.messageCountFrom(id),
-        supportsShutdownQuery: (id) => this.#members.features.supports(id, CACHE_SHUTDOWN_SINCE),
         avoidanceOf: (id) => groups.clusterMap.avoidanceOf(id),
         zoneOf: (id) => groups.clusterMap.zoneOf(id),
         isQuorum: (ids) => groups.isQuorum(ids),
@@ -474,8 +466,7 @@ export class Subsystems {
       reportOverdue: (sessions) => {
         const { leader } = this.groups.coordination.raft;
         if (leader === this.options.id) this.renewalGate.reportOverdue(leader, sessions, this.now());
-        else if (this.#members.features.supports(leader, RULES_V4))
-          this.network.peers.send(leader, { kind: 'overdue', sessions });
+        else this.network.peers.send(leader, { kind: 'overdue', sessions });
       },
       freeOrphanedLines: (group, backup, done) => this.cache.host.freeOrphanedLines(group, backup, done),
     });

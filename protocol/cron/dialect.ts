@@ -3,7 +3,7 @@
  * expression that Concord would misread is rejected, never reinterpreted. Each reason names the equivalent, if any.
  */
 import type { CronPattern } from 'croner';
-import { isSingleDate, parsePattern } from './pattern.js';
+import { parsePattern } from './pattern.js';
 import { nextCronTime } from './search.js';
 import { UnknownTimeZoneError } from './time-zone.js';
 
@@ -68,11 +68,6 @@ export function describeCronError(expression: string, error: unknown): string {
   if (error instanceof UnknownTimeZoneError) return message;
   const detail = message.replace(/^.*Original error: |^Cron\w+: /s, '').replace(/\.$/, '');
   return `cron expression \`${expression}\` ${describeOtherDialect(expression.trim()) ?? `is invalid (${detail}): ${SYNTAX_HINT}`}`;
-}
-
-/** True if release 0.2.0 cannot parse this valid expression. A leader of that release would end the schedule. */
-export function usesNewCronSyntax(expression: string): boolean {
-  return !isSingleDate(expression) && tryParsePattern(expression, false) === undefined;
 }
 
 function findFieldAmbiguity(fields: readonly string[]): string | undefined {
@@ -173,9 +168,9 @@ function splitFields(expression: string): string[] {
   return expression.includes('(') || expression.includes('=') ? [] : expression.trim().split(/\s+/);
 }
 
-function tryParsePattern(expression: string, sloppyRanges = true): CronPattern | undefined {
+function tryParsePattern(expression: string): CronPattern | undefined {
   try {
-    return parsePattern(expression, sloppyRanges);
+    return parsePattern(expression);
   } catch {
     return undefined;
   }

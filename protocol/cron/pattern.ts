@@ -14,8 +14,8 @@ export function isSingleDate(expression: string): boolean {
 }
 
 /** Parses a cron expression. `sloppyRanges` allows steps such as `0/15`. @throws Error if `expression` is invalid */
-export function parsePattern(expression: string, sloppyRanges = true): CronPattern {
-  return new CronPattern(expression, undefined, { sloppyRanges });
+export function parsePattern(expression: string): CronPattern {
+  return new CronPattern(expression, undefined, { sloppyRanges: true });
 }
 
 /** The cached pattern for a search that starts in `startYear`. Do not modify it. @throws like `parsePattern` */

@@ -116,7 +116,7 @@ function linkAdvice(id: string, report: LinkFailure | undefined): Text {
     case 'mtu':
       return `correct the MTU of the network at ${report.address}, or allow ICMP "fragmentation needed" there: the nodes reconnect by themselves`;
     case 'rejected':
-      return 'one node rejects the other: the logs of both give the reason';
+      return `one node rejects the other: ${report.message}`;
     default:
       return advice`allow TCP between the two nodes in both directions, at the addresses that ${suggest('nodes')} shows`;
   }

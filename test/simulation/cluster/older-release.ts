@@ -2,42 +2,20 @@
  * Makes a node look like an older release to its peers: it advertises only that release's features, and the simulator
  * fails if a peer sends it a newer entry or message.
  */
-import { RULES_V9 } from '../../../node/engine/rules.js';
 import { decodeEntryBatch, forEachEntry, NEWEST_ENTRY_VERSION } from '../../../node/raft/entry-batch.js';
 import type { Network, Socket, SocketHandlers } from '../../../protocol/platform/env.js';
 import { FrameWriter } from '../../../protocol/wire/frame.js';
 import { addMessage, decodeMessage } from '../../../protocol/wire/message-codec.js';
 import type { WireMessage } from '../../../protocol/wire/messages.js';
+import { OLDEST_PEER_ENTRY_VERSION } from '../../../protocol/wire/version-floor.js';
 
 const LENGTH_PREFIX_BYTES = 4;
 
 /**
- * The entry format version that each peer message requires, if it is above 1. Responses are not listed, because the
+ * The entry format version that each peer message requires, if it is above the floor. Responses are not listed, because the
  * simulated member runs the current code and so sends requests that an older release would not.
  */
-const MIN_VERSION_BY_MESSAGE: Readonly<Record<string, number>> = {
-  room: 2,
-  record: 2,
-  clock_ask: 3,
-  pressure: 6,
-  key_pressure: 8,
-  eviction_budget: 9,
-  latency: 9,
-  direct_addresses: 9,
-  path_stalled: 10,
-  behind: 3,
-  stopping: 3,
-  replica_stopped: 4,
-  replica_state: 4,
-  rebuild_request: 4,
-  rebuild: 4,
-  skipped: 4,
-  digest: 4,
-  overdue: 4,
-  addresses: 4,
-  subscription_open: 4,
-  subscription_close: 4,
-};
+const MIN_VERSION_BY_MESSAGE: Readonly<Record<string, number>> = { path_stalled: 10 };
 
 /** Wraps the network of a node that simulates, or once simulated, a release with the given entry format version. */
 export function asOlderRelease(network: Network, entriesVersion: number): Network {
@@ -75,25 +53,22 @@ export function asOlderRelease(network: Network, entriesVersion: number): Networ
   };
 }
 
-/**
- * Converts a feature string of an outgoing handshake to the older release's format. The first release sends no
- * features, and boot IDs include the format version only from version 3 on.
- */
-function downgradeFeature(feature: string, entriesVersion: number): string[] {
-  if (entriesVersion === 1 || (entriesVersion < 4 && feature.startsWith('subscriptions:'))) return [];
-  if (entriesVersion < RULES_V9 && /^(?:waits|quorum|small_files):/.test(feature)) return [];
-  const name = feature.replace(/^(start:.*)-\d+$/, entriesVersion < 3 ? '$1' : `$1-${entriesVersion}`);
-  return [name.replace(/^entries:.*/, `entries:${entriesVersion}`)];
+/** Converts a feature string of an outgoing handshake to the older release's format. */
+function downgradeFeature(feature: string, entriesVersion: number): string {
+  return feature
+    .replace(/^(start:.*)-\d+$/, `$1-${entriesVersion}`)
+    .replace(/^entries:.*/, `entries:${entriesVersion}`);
 }
 
 /**
  * Converts a feature string of an incoming handshake that contains a boot ID to the current format, which the node's
  * data directory uses.
  */
-function upgradeFeature(feature: string, entriesVersion: number): string[] {
+function upgradeFeature(feature: string, entriesVersion: number): string {
   // The node runs the current code, so as a leader it would begin newer rules if it saw only newer peers.
-  if (Number(/^entries:(\d+)$/.exec(feature)?.[1]) > entriesVersion) return [`entries:${entriesVersion}`];
-  return [feature.replace(/^(met:\d+-[0-9a-f]+)(?:-\d+)?$/, `$1-${NEWEST_ENTRY_VERSION}`)];
+  if (Number(/^entries:(\d+)$/.exec(feature)?.[1]) > entriesVersion)
+    return `entries:${Math.max(entriesVersion, OLDEST_PEER_ENTRY_VERSION)}`;
+  return feature.replace(/^(met:.*)-\d+$/, `$1-${NEWEST_ENTRY_VERSION}`);
 }
 
 /** True if a release with the given entry format version would reject this message and close the connection. */
@@ -114,7 +89,7 @@ export function isRejectedByOlderRelease(message: WireMessage, entriesVersion: n
  * holds data back until that frame is complete, because the network and a proxy can split a write.
  */
 function rewriteHandshake<T>(
-  mapFeature: (feature: string) => string[],
+  mapFeature: (feature: string) => string,
   forward: (data: Buffer) => T,
 ): (data: Buffer) => T | true {
   let held: Buffer | null = Buffer.alloc(0);
@@ -127,7 +102,7 @@ function rewriteHandshake<T>(
     const message = decodeMessage(data.subarray(LENGTH_PREFIX_BYTES, end));
     if (message.kind !== 'hello' && message.kind !== 'welcome') return forward(data);
     const writer = new FrameWriter();
-    addMessage(writer, { ...message, features: message.features.flatMap(mapFeature) });
+    addMessage(writer, { ...message, features: message.features.map(mapFeature) });
     return forward(Buffer.concat([writer.take() ?? data, data.subarray(end)]));
   };
 }

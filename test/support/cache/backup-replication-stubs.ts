@@ -23,7 +23,6 @@ export const STUB_PEERS: Omit<ReplicationPeersArgument, 'self' | 'sessions' | 'c
   nodeOf: () => undefined,
   isUp: () => true,
   messagesReceivedFrom: () => 0,
-  supportsShutdownQuery: () => true,
   isQuorum: () => true,
   zoneOf: () => '',
   avoidanceOf: () => undefined,

@@ -15,7 +15,9 @@ import type { GroupMachine } from '../../../node/state-machine/group-machine.js'
 import type { RecoveredGroups } from '../../../node/storage/write-ahead-log.js';
 import { decode } from '../../../protocol/encoding/codec.js';
 import { ConcordError } from '../../../protocol/errors.js';
+import { CACHE_SESSION_MARKER } from '../../../protocol/schema/services/sessions.js';
 import type { MessageOf, WireMessage } from '../../../protocol/wire/messages.js';
+import { OLDEST_PEER_ENTRY_VERSION } from '../../../protocol/wire/version-floor.js';
 import { seededRandom } from '../../simulation/environment/time.js';
 import { commandEnvelope } from '../services/test-replica.js';
 
@@ -100,8 +102,8 @@ export class GroupsFixture {
   readonly stalledReplicas = new Set<string>();
   /** Replicas, such as "n1/c", that receive no messages. */
   readonly unreachableReplicas = new Set<string>();
-  /** The newest log entry format that node n3 supports. The default, 2, has no wall-clock timestamps. */
-  supportedVersion = 2;
+  /** The newest log entry format that node n3 supports. */
+  supportedVersion = OLDEST_PEER_ENTRY_VERSION;
   /** Wall-clock time according to a majority of nodes, in ms since 1970, or 0 if it is unknown. */
   wallTime = (): number | undefined => 0;
   /** Called once per loop iteration, like a node's background tasks. */
@@ -211,7 +213,8 @@ export class GroupsFixture {
   /** Makes node `id` the leader of the Raft group, and waits until it is the established leader. */
   makeLeader(id: string, group: string): void {
     const isLeader = (node: string) => this.replica(node, group).raft.isEstablishedLeader;
-    this.runUntil(() => [...this.nodes.keys()].some(isLeader));
+    const hasSwitched = (node: string) => this.replica(node, group).machine.rules.version >= this.supportedVersion;
+    this.runUntil(() => [...this.nodes.keys()].some((node) => isLeader(node) && hasSwitched(node)));
     const leader = [...this.nodes.keys()].find(isLeader) ?? '';
     if (leader !== id) this.replica(leader, group).raft.transferLeadership(id, this.now);
     this.runUntil(() => isLeader(id));
@@ -240,7 +243,8 @@ export class GroupsFixture {
   }
 
   #openSession(id: string, ttl_ms: number, client: Requester, correlation: number, name = 'test'): void {
-    const entry = encodeCommandEntry(commandEnvelope('c', 0, 0, 'session.open', [name, ttl_ms]));
+    const marker = name.startsWith('cache:') ? CACHE_SESSION_MARKER : '';
+    const entry = encodeCommandEntry(commandEnvelope('c', 0, 0, 'session.open', [name, ttl_ms], { name: marker }));
     this.replica(id, 'c').propose(toProposal(entry), this.createWaiter(client, correlation, 0));
   }
 

@@ -1,9 +1,11 @@
 /** A shard together with a leader that plans its cron schedules, on clocks that the test controls. */
 
-import { decodeEntry, encodeTimestampEntry } from '../../../node/engine/log-entries.js';
+import { decodeEntry, encodePlanEntry, encodeTimestampEntry } from '../../../node/engine/log-entries.js';
 import { CronPlanner } from '../../../node/leader/cron-planner.js';
+import { planRun } from '../../../node/leader/next-run.js';
 import type { Replica } from '../../../node/replicas/replica.js';
 import { findCronProblem } from '../../../node/requests/cron-check.js';
+import { ShardQueueService } from '../../../node/services/queues/queues.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf, ResultOf } from '../../../protocol/schema/operations.js';
 import { SCHEDULE } from '../../../protocol/schema/services/queues/queue-fields.js';
@@ -28,7 +30,6 @@ export function createShardWithLeader(start: number, version = 4) {
     stopped: null,
     suspended: false,
     machine,
-    findOutdatedMember: () => (version < 4 ? 'n3' : ''),
     propose: ({ kind, payload }: { kind: number; payload: Buffer }) =>
       proposals.push(Buffer.concat([Buffer.of(kind), payload])),
   });
@@ -41,6 +42,12 @@ export function createShardWithLeader(start: number, version = 4) {
       planner.onIterationEnd(replica.time + iteration);
       for (const entry of proposals.splice(0)) apply(entry);
       if (machine.deadline(replica.time, leader.wall) <= replica.time) apply(encodeTimestampEntry(leader.wall, false));
+    }
+  };
+  const planAsRelease020 = () => {
+    for (const schedule of [...(machine.service(ShardQueueService)?.schedules.unplannedCrons() ?? [])]) {
+      const { queue, name, timingIndex } = schedule;
+      apply(encodePlanEntry(leader.wall, [[queue, name, timingIndex, planRun(schedule, leader.wall).next]]));
     }
   };
   const advanceClocks = (cluster_ms: number, wall: number, isSet: boolean) => {
@@ -75,6 +82,7 @@ export function createShardWithLeader(start: number, version = 4) {
     store: (...args: Parameters<typeof argumentOf>) => ask(PRODUCER, 'queue.schedule', argumentOf(...args)),
     set(...args: Parameters<typeof argumentOf>) {
       ask(PRODUCER, 'queue.schedule', argumentOf(...args));
+      if (version < 4) planAsRelease020();
       settle();
     },
     check: (...args: Parameters<typeof argumentOf>) =>

@@ -1,6 +1,5 @@
 /** Tests which copies a shard grants to a cache that follows only the wire specification of release 0.2.0. */
 import { expect } from 'chai';
-import { NEWEST_ENTRY_VERSION } from '../../../../node/raft/entry-batch.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
 import type { ResultOf } from '../../../../protocol/schema/operations.js';
@@ -12,32 +11,20 @@ import { ForeignCache } from './cache-foreign.js';
 const KEY = 'city';
 const LONG_TTL_MS = 20_000;
 /** The log entry version of release 0.5.0, which grants copies to every session. */
-const PREVIOUS_ENTRY_VERSION = 6;
 
 describe('a cache of another implementation', () => {
   let cluster: SimulatedCluster;
   let writer: Cluster;
 
   /** Starts a cluster in which n1 leads `c` and n2 the only shard. */
-  async function start(entriesVersionOfN3 = NEWEST_ENTRY_VERSION): Promise<void> {
+  async function start(): Promise<void> {
     cluster = new SimulatedCluster(1, { shards: 1 });
-    cluster.machine('n3').entriesVersion = entriesVersionOfN3;
     cluster.start(...cluster.ids);
     await makeLeader(cluster, 'n1', 'c');
     await makeLeader(cluster, 'n2', 's0');
     await cluster.until(() => cluster.ids.every((id) => cluster.node(id).cache.backupNode !== ''), STEP_TIMEOUT_MS);
     writer = await cluster.result(cluster.client('writer'));
     await timeWrite('Bern');
-  }
-
-  async function upgradeN3(): Promise<void> {
-    cluster.kill('n3');
-    cluster.machine('n3').entriesVersion = NEWEST_ENTRY_VERSION;
-    cluster.start('n3');
-    await cluster.until(
-      () => cluster.replica('n2', 's0')?.findOutdatedMember(NEWEST_ENTRY_VERSION) === '',
-      STEP_TIMEOUT_MS,
-    );
   }
 
   /** Returns the simulated duration of a write, in ms. */
@@ -105,34 +92,5 @@ describe('a cache of another implementation', () => {
     const cache = await ForeignCache.start(cluster, CACHE_SESSION_TTL_MS);
     expect(await cluster.result(cache.read(KEY, TAKE_MODE.X))).to.equal('Bern');
     expect(cache.grantCount).to.equal(0);
-  });
-
-  describe('with a long TTL and a copy from before the upgrade', () => {
-    let cache: ForeignCache;
-
-    beforeEach(async () => {
-      await start(PREVIOUS_ENTRY_VERSION);
-      cache = await ForeignCache.start(cluster, LONG_TTL_MS);
-      await cluster.result(cache.read(KEY));
-      expect(cache.grantCount).to.equal(1);
-    });
-
-    it('reads no stale value after a missed recall during the upgrade', async () => {
-      expect(await readAfterMissedRecall(cache)).to.equal('Graz');
-    });
-
-    it('reads no stale value after a missed recall once all nodes are upgraded', async () => {
-      await upgradeN3();
-      expect(await readAfterMissedRecall(cache)).to.equal('Graz');
-    });
-
-    it('keeps its session if it relinquishes the copy, and gets no further copy', async () => {
-      const { id } = cache.client.session;
-      await upgradeN3();
-      expect(await timeWrite('Graz')).to.be.below(500);
-      expect(await cluster.result(cache.read(KEY))).to.equal('Graz');
-      expect(cache.grantCount).to.equal(1);
-      expect(cache.client.session).to.include({ id, state: 'open' });
-    });
   });
 });

@@ -1,8 +1,7 @@
 /** Tests that flushes, evictions and the release of a stopping node's cache lines share log entries. */
 import { expect } from 'chai';
-import { RULES_V7 } from '../../../../node/engine/rules.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
-import { SimulatedCluster } from '../../cluster/cluster.js';
+import type { SimulatedCluster } from '../../cluster/cluster.js';
 import { expectFailure, makeLeader, STEP_TIMEOUT_MS, startCluster } from '../scenario-helpers.js';
 import { startCacheCluster } from './cache-fixture.js';
 
@@ -72,19 +71,5 @@ describe('log entries of a node cache', () => {
     await cluster.result(client.cache().set('k', 'new', { durability: 'quorum' }));
     const { code } = await expectFailure(cluster, client.cache().get('k', { node: 'n1', timeout_ms: 100 }));
     expect(code).to.equal('STOPPING');
-  });
-
-  it('relinquish each cache line of a stopping node while a replica runs an older release', async () => {
-    cluster = new SimulatedCluster(1, { shards: 1 });
-    cluster.machine('n3').entriesVersion = RULES_V7;
-    cluster.start(...cluster.ids);
-    await makeLeader(cluster, 'n1', 'c', 's0');
-    client = await cluster.result(cluster.client('a'));
-    await set('k', 1);
-    await cluster.advance(1100);
-    const { history } = controller();
-    cluster.stop('n1');
-    await cluster.until(() => !cluster.isUp('n1'), STEP_TIMEOUT_MS);
-    expect([history.linesByState.E, holdCount()]).to.deep.equal([0, 0]);
   });
 });

@@ -1,8 +1,6 @@
 /** Tests which keys are evictable, and how nodes keep them within their budget. */
 import { expect } from 'chai';
 import { DEFAULT_CACHE_SETTINGS } from '../../../../node/cache/node-cache.js';
-import { RULES_V7 } from '../../../../node/engine/rules.js';
-import { NEWEST_ENTRY_VERSION } from '../../../../node/raft/entry-batch.js';
 import { CACHE_LINE_LIMITS } from '../../../../node/services/cache/limits.js';
 import type { Cache, SetOptions } from '../../../../protocol/client/cache/types.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
@@ -23,9 +21,8 @@ describe('evictable keys', () => {
   let client: Cluster;
   let cache: Cache;
 
-  async function start(options: SimulationOptions = {}, versionOfN3 = NEWEST_ENTRY_VERSION): Promise<void> {
+  async function start(options: SimulationOptions = {}): Promise<void> {
     cluster = new SimulatedCluster(1, { shards: 1, ...options });
-    cluster.machine('n3').entriesVersion = versionOfN3;
     cluster.start(...cluster.ids);
     await makeLeader(cluster, 'n1', 'c', 's0');
     client = await cluster.result(cluster.client('a'));
@@ -131,19 +128,6 @@ describe('evictable keys', () => {
     await start();
     for (const options of [{ evictable, ephemeral: true }, { evictable: 1 as never }])
       expect((await expectFailure(cluster, cache.set('k', 1, options))).code).to.equal('INVALID');
-  });
-
-  it('are refused while a member runs an older release', async () => {
-    await start({}, RULES_V7);
-    expect((await expectFailure(cluster, cache.set('k', 1, { evictable }))).code).to.equal('UNKNOWN_COMMAND');
-    cluster.kill('n3');
-    await cluster.advance(500);
-    await set('k');
-    for (const durability of ['memory', 'quorum'] as const) {
-      const { code } = await expectFailure(cluster, cache.set('k', 1, { evictable, durability }));
-      expect(code).to.equal('UNKNOWN_COMMAND');
-      expect(await cluster.result(cache.update('k', () => 2, { expire_ms: 60_000, durability }))).to.equal(2);
-    }
   });
 
   for (const durability of ['memory', 'quorum'] as const)

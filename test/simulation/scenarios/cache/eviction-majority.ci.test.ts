@@ -1,7 +1,6 @@
 /** Tests that a majority of a shard's replicas decides its budget for evictable keys. */
 import { expect } from 'chai';
 import { DEFAULT_CACHE_SETTINGS } from '../../../../node/cache/node-cache.js';
-import { RULES_V8 } from '../../../../node/engine/rules.js';
 import type { Cache } from '../../../../protocol/client/cache/types.js';
 import { SimulatedCluster } from '../../cluster/cluster.js';
 import type { SimulationOptions } from '../../cluster/nodes.js';
@@ -19,10 +18,9 @@ describe('the eviction budget of a shard', () => {
   let cache: Cache;
 
   /** Starts a cluster that n1 leads, and writes all pages. The nodes `small` have the small setting. */
-  async function start(small: readonly string[], options: SimulationOptions = {}, older: readonly string[] = []) {
+  async function start(small: readonly string[], options: SimulationOptions = {}) {
     const cacheByNode = Object.fromEntries(small.map((id) => [id, SMALL_BUDGET]));
     cluster = new SimulatedCluster(1, { cacheByNode, ...options });
-    for (const id of older) cluster.machine(id).entriesVersion = RULES_V8;
     cluster.start(...cluster.ids);
     if (options.shards === undefined) await makeLeader(cluster, 'n1', 'c', 's0');
     cache = (await cluster.result(cluster.client('a'))).cache();
@@ -105,31 +103,5 @@ describe('the eviction budget of a shard', () => {
     await start(FIVE_NODES, { nodeIds: FIVE_NODES, shards: 4 });
     expect(await countPages()).to.be.below(PAGES);
     expect(warnedNodes()).to.deep.equal([]);
-  });
-
-  describe('with replicas of 0.8.0', () => {
-    it("ignores the leader's low disk", async () => {
-      await start([], {}, ['n2', 'n3']);
-      await fillDisk('n1');
-      expect(await countPages()).to.equal(PAGES);
-    });
-
-    it("follows the leader's setting if no follower reports a budget", async () => {
-      await start(['n1'], {}, ['n2', 'n3']);
-      expect(await countPages()).to.be.within(19, 20);
-    });
-
-    it("ignores the leader's setting if a follower reports a larger budget", async () => {
-      await start(['n1'], {}, ['n3']);
-      expect(await countPages()).to.equal(PAGES);
-    });
-
-    it('ignores one low follower of an older leader, but not two', async () => {
-      await start([], {}, ['n1']);
-      await fillDisk('n2');
-      expect(await countPages()).to.equal(PAGES);
-      await fillDisk('n3');
-      expect(await countPages()).to.equal(0);
-    });
   });
 });

@@ -2,10 +2,9 @@
 
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { expect } from 'chai';
-import { RULES_V7, RULES_V8 } from '../../../../node/engine/rules.js';
 import { CACHE_LINE_LIMITS } from '../../../../node/services/cache/limits.js';
 import type { Cluster, GetOrSetOptions } from '../../../../protocol/client/types.js';
-import { SimulatedCluster } from '../../cluster/cluster.js';
+import type { SimulatedCluster } from '../../cluster/cluster.js';
 import { expectFailure, leaderOf, makeLeader, startCluster } from '../scenario-helpers.js';
 import { DisruptedCluster, ErrorLog } from '../sessions/long-running-fixture.js';
 
@@ -370,29 +369,6 @@ describe('getOrSet() in a restricted cluster', () => {
         )
       ).code,
     ).to.equal('WAIT_LIMIT');
-  });
-
-  it('loads without storing, and reports that, while a member runs 0.7.0', async () => {
-    cluster = new SimulatedCluster(1);
-    cluster.machine('n3').entriesVersion = RULES_V7;
-    cluster.start(...cluster.ids);
-    await makeLeader(cluster, 'n1', ...cluster.groups);
-    c = await run(cluster.client('c'));
-    const { onError, codes } = new ErrorLog();
-    const value = await run(c.cache().getOrSet('k', () => 1, { onError }));
-    expect([value, await stored(), ...codes]).to.deep.equal([1, undefined, 'UNKNOWN_COMMAND']);
-  });
-
-  it('stores one load, and takes over from a failed one, while a member runs 0.8.0', async () => {
-    cluster = new SimulatedCluster(1);
-    cluster.machine('n3').entriesVersion = RULES_V8;
-    cluster.start(...cluster.ids);
-    await makeLeader(cluster, 'n1', ...cluster.groups);
-    [a, b, c] = await run(Promise.all([cluster.client('a'), cluster.client('b'), cluster.client('c')]));
-    const [first, second, third] = [await begin(a), await begin(b), await begin(c)];
-    await first.finish(new Error('broken'));
-    await second.finish('v');
-    expect([...outcomesOf(first, second, third), await stored()]).to.deep.equal(['broken', 'v', 'v', 'v']);
   });
 
   it('needs read permission on the key for a hit, and write permission for a miss', async () => {

@@ -4,9 +4,9 @@ import { Link } from '../../../../protocol/client/links/link.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
 import { ConcordError } from '../../../../protocol/errors.js';
 import { quorumLossOf } from '../../../../protocol/schema/quorum.js';
-import { SimulatedCluster } from '../../cluster/cluster.js';
+import type { SimulatedCluster } from '../../cluster/cluster.js';
 import type { SimulationOptions } from '../../cluster/nodes.js';
-import { expectFailure, leaderOf, makeLeader, membersOf, startCluster } from '../scenario-helpers.js';
+import { expectFailure, leaderOf, membersOf, startCluster } from '../scenario-helpers.js';
 import { DisruptedCluster, REPORT_LIMIT_MS, secretOf } from '../sessions/long-running-fixture.js';
 
 const FIVE_NODES = ['n1', 'n2', 'n3', 'n4', 'n5'];
@@ -222,17 +222,6 @@ describe('a lost quorum', () => {
       words = [];
       await cluster.advance(20_000);
       expect(words).to.deep.equal([]);
-    });
-
-    it('read the status of nodes of an older release', async () => {
-      cluster = new SimulatedCluster(1);
-      for (const id of cluster.ids) cluster.machine(id).entriesVersion = 6;
-      cluster.start(...cluster.ids);
-      await makeLeader(cluster, 'n1', 'c', 's0');
-      client = await cluster.result(cluster.client('a'));
-      inject('kill', 'n1', 'n2');
-      expect(quorumLossOf(await failToEnqueue())?.unreachable).to.deep.equal(['n1', 'n2']);
-      expect([...new Set(words)]).to.deep.equal(['status']);
     });
   });
 

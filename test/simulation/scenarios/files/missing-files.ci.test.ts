@@ -3,9 +3,9 @@ import { expect } from 'chai';
 import { hashToString } from '../../../../node/services/files/rows.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
 import { FILE_SERVICE } from '../../../../protocol/schema/services/files.js';
-import { SimulatedCluster } from '../../cluster/cluster.js';
+import type { SimulatedCluster } from '../../cluster/cluster.js';
 import type { SimulationOptions } from '../../cluster/nodes.js';
-import { membersOf, STEP_TIMEOUT_MS, startCluster, waitForLeader } from '../scenario-helpers.js';
+import { membersOf, STEP_TIMEOUT_MS, startCluster } from '../scenario-helpers.js';
 import { pseudoRandomBytes, sha256 } from './file-client.js';
 
 /** More versions than one report can list as missing. */
@@ -171,24 +171,6 @@ describe('a node that lacks files', () => {
     cluster.start('n3');
     await waitForCensus('n1', `: ${MANY}`, 'n1 n2 n3: 10');
     await cluster.until(() => cluster.ids.every((id) => copiesAt(id)?.confirmed === true), STEP_TIMEOUT_MS);
-  }).timeout(120_000);
-
-  it('does not count as a holder while an older member keeps it from reporting such a loss', async () => {
-    cluster = new SimulatedCluster(1);
-    cluster.machine('n1').entriesVersion = 8;
-    cluster.start(...cluster.ids);
-    await waitForLeader(cluster, 'c');
-    app = await cluster.result(cluster.client('app'));
-    await putFiles('a', MANY, 20, 'all');
-    const { faults } = cluster.disk('n3');
-    faults.fail({ operation: 'write', path: '/n3/files', code: 'ENOSPC', times: Number.POSITIVE_INFINITY });
-    restartWithoutFiles('n3');
-    await cluster.advance(STEP_TIMEOUT_MS);
-    expect(copiesAt('n3')).to.deep.include({ confirmed: false });
-    expect(copiesAt('n3')?.lacking?.files).to.equal(MANY);
-    faults.heal();
-    await cluster.until(() => copiesAt('n3')?.confirmed === true && copiesAt('n3')?.lacking === null, 30_000);
-    await waitForCensus('n2', `n1 n2 n3: ${MANY}`);
   }).timeout(120_000);
 
   describe('while their only holder is leaving and goes down', () => {

@@ -1,17 +1,15 @@
-/** Tests that a lock's holders and waiters can be traced to their processes, also during a rolling upgrade. */
+/** Tests that a lock's holders and waiters can be traced to their processes. */
 import { expect } from 'chai';
-import { RULES_V8 } from '../../../../node/engine/rules.js';
 import { type LockReader, readLock } from '../../../../protocol/client/locks/lock-details.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
 import { SimulatedCluster } from '../../cluster/cluster.js';
-import { makeLeader, STEP_TIMEOUT_MS } from '../scenario-helpers.js';
+import { makeLeader } from '../scenario-helpers.js';
 
 describe("the processes of a lock's holders", () => {
   let cluster: SimulatedCluster;
 
-  async function start(olderNode = '', nodeIds = ['n1', 'n2', 'n3']): Promise<void> {
-    cluster = new SimulatedCluster(1, { nodeIds });
-    if (olderNode !== '') cluster.machine(olderNode).entriesVersion = RULES_V8;
+  async function start(): Promise<void> {
+    cluster = new SimulatedCluster(1);
     cluster.start(...cluster.ids);
     await makeLeader(cluster, 'n1', 'c');
   }
@@ -47,18 +45,4 @@ describe("the processes of a lock's holders", () => {
     expect(await listHolders(a.read.bind(a))).to.deep.equal([['api', `?[2J${'h'.repeat(60)}`, 1]]);
   });
 
-  it('opens a session without a process while a member of an earlier release is down', async () => {
-    await start('n3');
-    await cluster.until(() => cluster.convergedIndex('c') !== null, STEP_TIMEOUT_MS);
-    cluster.kill('n3');
-    const a = await hold('a');
-    expect(await listHolders(a.read.bind(a))).to.deep.equal([['api', null, null]]);
-  });
-
-  it('sends no process to a leader of an earlier release', async () => {
-    // The simulated node runs the current code, so without an older peer it would store a process.
-    await start('n1', ['n1']);
-    const a = await hold('a');
-    expect(await listHolders(a.read.bind(a))).to.deep.equal([['api', null, null]]);
-  });
 });

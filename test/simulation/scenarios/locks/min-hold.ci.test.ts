@@ -1,6 +1,6 @@
 /** Tests minimum holds through the client library: paused holders, restarts, lost grants and older nodes. */
 import { expect } from 'chai';
-import { RULES_V8, RULES_V9 } from '../../../../node/engine/rules.js';
+import { RULES_V9 } from '../../../../node/engine/rules.js';
 import { SimulatedCluster } from '../../cluster/cluster.js';
 import { expectFailure, makeLeader } from '../scenario-helpers.js';
 
@@ -60,12 +60,5 @@ describe('a minimum hold in a cluster', () => {
     cancellation.abort();
     await expectFailure(cluster, acquiring);
     await cluster.result(second.acquire({ wait_ms: 5000 }));
-  });
-
-  it('is rejected while a node runs release 0.8.0, which grants other locks as before', async () => {
-    const { cluster, first, second } = await start(RULES_V8);
-    const error = await expectFailure(cluster, first.acquire({ min_hold_ms }));
-    expect([error.code, error.definite]).to.deep.equal(['UNKNOWN_COMMAND', true]);
-    await cluster.result(second.acquire({ wait_ms: 0, min_hold_ms: 0 }).then((lock) => lock.release()));
   });
 });

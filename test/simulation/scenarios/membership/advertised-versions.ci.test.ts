@@ -12,7 +12,7 @@ import { makeLeader, startCluster } from '../scenario-helpers.js';
 describe('the entry versions in the welcome of a node', () => {
   it('include that of an older member only while the member is connected', async () => {
     const cluster = new SimulatedCluster(1);
-    cluster.machine('n3').entriesVersion = 6;
+    cluster.machine('n3').entriesVersion = 9;
     cluster.start(...cluster.ids);
     await makeLeader(cluster, 'n1', 'c');
     const scheduler = cluster.time.createProcess('gateway');
@@ -35,7 +35,7 @@ describe('the entry versions in the welcome of a node', () => {
       return versions;
     }
 
-    expect(await askN1()).to.deep.equal([`entries:${NEWEST_ENTRY_VERSION}`, 'entries_of_n3:6']);
+    expect(await askN1()).to.deep.equal([`entries:${NEWEST_ENTRY_VERSION}`, 'entries_of_n3:9']);
     cluster.kill('n3');
     await cluster.advance(1000);
     expect(await askN1()).to.deep.equal([`entries:${NEWEST_ENTRY_VERSION}`]);

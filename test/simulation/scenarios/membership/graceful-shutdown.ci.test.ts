@@ -1,7 +1,8 @@
 /** Tests graceful shutdown and rolling restarts under load, which clients must not notice. */
 import { expect } from 'chai';
-import { RULES_V7 } from '../../../../node/engine/rules.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
+import { OPERATIONS } from '../../../../protocol/schema/operations.js';
+import { patch } from '../../../support/stub.js';
 import { SimulatedCluster } from '../../cluster/cluster.js';
 import {
   drainQueue,
@@ -52,11 +53,12 @@ describe('graceful shutdown of a node', () => {
 
   it('transfers leadership in time even if it cannot relinquish all of its cache lines', async () => {
     cluster = new SimulatedCluster(1, { raft: { election_ms: 60_000, heartbeat_ms: 100 } });
-    // An older replica rules out `line.release`, so n1 must relinquish its lines in batches.
-    cluster.machine('n3').entriesVersion = RULES_V7;
     cluster.start(...cluster.ids);
     await makeLeader(cluster, 'n1', 'c', 's0');
     client = await cluster.result(cluster.client('a'));
+    // If `line.release` fails, n1 must relinquish its lines in batches.
+    const findOutdatedMember = (version: number) => (version === OPERATIONS['line.release'].since ? 'n3' : '');
+    patch(cluster.replica('n1', 's0') ?? expect.fail('no replica'), { findOutdatedMember });
     const entries = Array.from({ length: 20_000 }, (_, i) => [`key-${i}`, i] as const);
     await cluster.result(client.cache({ durability: 'memory' }).setMany(entries, { node: 'n1' }));
     await cluster.advance(5000);

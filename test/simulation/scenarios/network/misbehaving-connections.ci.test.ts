@@ -122,7 +122,15 @@ describe('misbehaving connections to a node', () => {
     const identity = (id: string) => JSON.parse(cluster.disk(id).contents(`/${id}/identity.json`).toString());
     const { cluster: name, incarnation } = identity('n2');
     const recorded = identity('n1').incarnation;
-    const hello = { role: 'peer', id: 'n2', cluster: name, incarnation, bootstrapped: true, recorded };
+    const hello = {
+      role: 'peer',
+      id: 'n2',
+      cluster: name,
+      incarnation,
+      bootstrapped: true,
+      recorded,
+      features: ['entries:9'],
+    };
     const impostor = await new RawClient(cluster, 'n1', hello).waitUntilConnected();
     const header = { group: 's0', term: (term ?? 0) + 1, previousIndex: 0, previousTerm: 0, commit: 0 };
     impostor.send({ kind: 'append', ...header, runs: [Buffer.from('this is no run')] });

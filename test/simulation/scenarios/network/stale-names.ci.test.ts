@@ -1,15 +1,13 @@
 /** Tests that pods with new IP addresses are reached while DNS still returns a stale answer for their names. */
 import { expect } from 'chai';
-import { RULES_V8 } from '../../../../node/engine/rules.js';
 import { encodeFrame } from '../../../../node/network/raw-frames.js';
-import { NEWEST_ENTRY_VERSION } from '../../../../node/raft/entry-batch.js';
 import { dial } from '../../../../protocol/wire/connection.js';
 import type { WireMessage } from '../../../../protocol/wire/messages.js';
 import { hello, welcome } from '../../../support/protocol/handshake-messages.js';
 import { SimulatedCluster } from '../../cluster/cluster.js';
 import type { SimulationOptions } from '../../cluster/nodes.js';
 import { DNS_TTL_MS, type PodOptions, SERVICE_ADDRESS, SimulatedPods } from '../../cluster/pods.js';
-import { EnqueueLoad, leaderOf, makeLeader, STEP_TIMEOUT_MS } from '../scenario-helpers.js';
+import { EnqueueLoad, makeLeader, STEP_TIMEOUT_MS } from '../scenario-helpers.js';
 
 /** Three steps of this length end before the first stale answer expires. */
 const POD_READY_MS = 7000;
@@ -27,9 +25,8 @@ describe('pods whose names are stale', () => {
   const waitUntilReady = (ids: readonly string[], limit_ms = POD_READY_MS) =>
     cluster.until(() => ids.every((id) => pods.isReady(id)), limit_ms);
 
-  async function start(options: PodOptions = {}, simulation: SimulationOptions = {}, version = NEWEST_ENTRY_VERSION) {
+  async function start(options: PodOptions = {}, simulation: SimulationOptions = {}) {
     cluster = new SimulatedCluster(1, { probesQuorum: true, ...simulation });
-    for (const id of cluster.ids) cluster.machine(id).entriesVersion = version;
     pods = new SimulatedPods(cluster, options);
     await waitUntilReady(cluster.ids, STEP_TIMEOUT_MS);
   }
@@ -169,31 +166,5 @@ describe('pods whose names are stale', () => {
     await cluster.advance(POD_READY_MS);
     expect(countConnections()).to.equal(0);
     expect(peersOf('n1')?.at(-1)?.unreachable).to.include({ cause: 'dns', address: 'n3.pods:7101' });
-  });
-
-  describe('beside an older release', () => {
-    async function upgrade(id: string): Promise<void> {
-      await pods.delete(id);
-      cluster.machine(id).entriesVersion = NEWEST_ENTRY_VERSION;
-      pods.create(id);
-    }
-
-    it('decline leadership until their names are fresh, because the older nodes proxy only to names', async () => {
-      await start({}, { shards: 3 }, RULES_V8);
-      await upgrade('n3');
-      await waitUntilReady(['n3']);
-      const countLed = () => cluster.groups.filter((group) => leaderOf(cluster, group) === 'n3').length;
-      await cluster.advance(DNS_TTL_MS - POD_READY_MS);
-      expect(countLed()).to.equal(0);
-      await cluster.until(() => countLed() > 0, DNS_TTL_MS);
-    });
-
-    it('are proxied to at the source of their link if they report no address', async () => {
-      await start({}, {}, RULES_V8);
-      await upgrade('n1');
-      await cluster.advance(DNS_TTL_MS);
-      await replace('n3');
-      expect(await proxy('n1', 'n3')).to.equal('n3 of sim');
-    });
   });
 });

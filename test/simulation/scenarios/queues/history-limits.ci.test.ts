@@ -1,6 +1,5 @@
 /** Tests which history a cluster drops at a shard's limit, and how it reports that. */
 import { expect } from 'chai';
-import { RULES_V6, RULES_V7 } from '../../../../node/engine/rules.js';
 import { findLimitWarnings } from '../../../../node/monitoring/limit-usage.js';
 import { QUEUE_LIMITS } from '../../../../node/services/queues/core/limits.js';
 import { limitProblems } from '../../../../tui/health/limit-problems.js';
@@ -8,9 +7,8 @@ import { SimulatedCluster } from '../../cluster/cluster.js';
 import { makeLeader, STEP_TIMEOUT_MS } from '../scenario-helpers.js';
 
 describe('a cluster whose shard reaches its limit of completed jobs', () => {
-  it('keeps the small queue after an upgrade from 0.5.0, and reports the large one across a failover', async () => {
+  it('keeps the small queue, and reports the large one across a failover', async () => {
     const cluster = new SimulatedCluster(1, { limits: { queue: { ...QUEUE_LIMITS, completed_jobs_max: 5 } } });
-    cluster.machine('n3').entriesVersion = RULES_V6;
     cluster.start(...cluster.ids);
     await makeLeader(cluster, 'n1', 'c', 's0');
     const client = await cluster.result(cluster.client('worker'));
@@ -31,13 +29,7 @@ describe('a cluster whose shard reaches its limit of completed jobs', () => {
       ).map(({ description }) => description);
 
     await complete('invoices', 1);
-    await complete('photos', 3);
-    expect(cluster.replica('n1', 's0')?.machine.rules.version).to.equal(RULES_V6);
-    cluster.kill('n3');
-    cluster.machine('n3').entriesVersion = RULES_V7;
-    cluster.start('n3');
-    await cluster.advance(STEP_TIMEOUT_MS);
-    await complete('photos', 6);
+    await complete('photos', 9);
     expect(await cluster.result(client.queue('invoices').counts())).to.include({ completed: 1 });
 
     cluster.kill('n1');

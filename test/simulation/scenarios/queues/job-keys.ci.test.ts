@@ -1,6 +1,5 @@
 /** Tests job keys, retention, listings, events and the typed API through the client library. */
 import { expect } from 'chai';
-import { RULES_V4 } from '../../../../node/engine/rules.js';
 import { defineQueue } from '../../../../protocol/client/queues/queue-definition.js';
 import type { Cluster, JobEvent, Message, Queue } from '../../../../protocol/client/types.js';
 import { SimulatedCluster } from '../../cluster/cluster.js';
@@ -269,28 +268,5 @@ describe('jobs with keys and retention', () => {
         /no handler for the job name .toString.; it has handlers for: known/,
       );
     });
-  });
-});
-
-describe('the calls of 0.3.0 while a member runs that release', () => {
-  it('still list, count and follow jobs, and the new options are rejected', async () => {
-    const cluster = new SimulatedCluster(1);
-    cluster.machine('n3').entriesVersion = RULES_V4;
-    cluster.start(...cluster.ids);
-    await makeLeader(cluster, 'n1', 'c', 's0');
-    const jobs = (await cluster.result(cluster.client('client'))).queue('jobs');
-    await cluster.result(jobs.settings({ keep_ms: HOUR_MS }));
-    const [first] = await cluster.result(jobs.produceMany([1, 2]));
-    await cluster.result((await cluster.result(jobs.consume()))[0]?.ack({ result: 'done' }) as Promise<unknown>);
-    const listed = await cluster.result(Promise.all([jobs.completed(), jobs.peek()]));
-    expect(listed.flat().map(({ body }) => body)).to.deep.equal([1, 2]);
-    expect(await cluster.result(jobs.counts())).to.include({ ready: 1 });
-    expect(await cluster.result(jobs.awaitResult(first as never))).to.equal('done');
-    for (const call of [
-      jobs.produce(1, { jobKey: 'k' }),
-      jobs.peek({ offset: 1 }),
-      jobs.purge({ older_than_ms: 1 }),
-    ].map((c) => expectFailure(cluster, c)))
-      expect(await call).to.include({ code: 'UNKNOWN_COMMAND', definite: true });
   });
 });

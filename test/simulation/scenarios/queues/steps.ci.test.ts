@@ -1,6 +1,5 @@
 /** Tests durable steps, saved state and job logs from the client library through simulated nodes. */
 import { expect } from 'chai';
-import { RULES_V4 } from '../../../../node/engine/rules.js';
 import type {
   Cluster,
   Handler,
@@ -12,8 +11,8 @@ import type {
 } from '../../../../protocol/client/types.js';
 import { encodeValue } from '../../../../protocol/encoding/user-value.js';
 import type { ConcordError } from '../../../../protocol/errors.js';
-import { SimulatedCluster } from '../../cluster/cluster.js';
-import { expectFailure, makeLeader, STEP_TIMEOUT_MS, startCluster } from '../scenario-helpers.js';
+import type { SimulatedCluster } from '../../cluster/cluster.js';
+import { expectFailure, startCluster } from '../scenario-helpers.js';
 
 const HOUR_MS = 3_600_000;
 
@@ -470,26 +469,5 @@ describe('the saved state and the log of a job', () => {
     ];
     for (const [call, text] of cases) expect((await expectFailure(cluster, call())).message).to.include(text);
     expect(await getJob(id)).to.deep.include({ priority: 4, attributes: {} });
-  });
-});
-
-describe('durable steps while a member runs 0.3.0', () => {
-  useQueue(async () => {
-    const mixed = new SimulatedCluster(1);
-    mixed.machine('n3').entriesVersion = RULES_V4;
-    mixed.start(...mixed.ids);
-    await makeLeader(mixed, 'n1', 'c', 's0');
-    return mixed;
-  });
-
-  it('fail before they run', async () => {
-    await runJob((_, task) => task.step('a', traced('a')));
-    expect([trace, errorCodes()]).to.deep.equal([[], ['UNKNOWN_COMMAND', 'UNKNOWN_COMMAND']]);
-  });
-
-  it('fail the attempt of a sleep, even if the handler catches errors', async () => {
-    const { id } = await runJob((_, task) => task.sleep('wait', 10).catch(() => trace.push('caught')));
-    await cluster.until(() => failures.length === 2, STEP_TIMEOUT_MS);
-    expect([trace, errorCodes()[0], (await getJob(id))?.state]).to.deep.equal([[], 'UNKNOWN_COMMAND', 'dead']);
   });
 });

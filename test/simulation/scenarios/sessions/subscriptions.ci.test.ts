@@ -1,6 +1,5 @@
 /** Tests subscriptions, which serve job event listeners and `result()` from the leader's applied state. */
 import { expect } from 'chai';
-import { NEWEST_ENTRY_VERSION } from '../../../../node/raft/entry-batch.js';
 import type { Replica } from '../../../../node/replicas/replica.js';
 import type { Cluster, JobEvent, Queue } from '../../../../protocol/client/types.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
@@ -268,27 +267,4 @@ describe('subscriptions', () => {
       await waitUntil(() => raw.received.some(({ kind }) => kind === 'failure'));
       expect(openCount()).to.equal(0);
     });
-
-  it('alternate with polling while leadership moves between releases, without losing or repeating an event', async () => {
-    await start({}, () => {
-      cluster.machine('n3').entriesVersion = 3;
-    });
-    await listen();
-    const result = watched.result(3, LONG_WAIT);
-    await completeJobs(2);
-    expect(openCount()).to.equal(2);
-    await makeLeader(cluster, 'n3', 's0');
-    await completeJobs(2);
-    expect(await cluster.result(result)).to.include({ id: 3, value: 'done' });
-    expect([openCount(), openCount('n3')]).to.deep.equal([0, 0]);
-    cluster.kill('n3');
-    cluster.machine('n3').entriesVersion = NEWEST_ENTRY_VERSION;
-    cluster.start('n3');
-    await makeLeader(cluster, 'n1', 's0');
-    await cluster.advance(2000);
-    // The pending poll cannot return a `removed` event, so the listener must read it again by subscription.
-    await cluster.result(jobs.remove((await cluster.result(jobs.produce(5))).id));
-    await waitUntil(() => events.length >= 5);
-    expect([eventIds(), openCount()]).to.deep.equal([range(5), 1]);
-  });
 });

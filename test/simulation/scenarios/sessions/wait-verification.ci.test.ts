@@ -1,6 +1,5 @@
 /** Tests the safety net that repairs the waits which a node has lost without notifying their client. */
 import { expect } from 'chai';
-import { RULES_V8 } from '../../../../node/engine/rules.js';
 import { SubscriptionTable } from '../../../../node/requests/subscriptions.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
 import { CACHE_CLIENT_PREFIX } from '../../../../protocol/schema/services/cache.js';
@@ -156,18 +155,6 @@ describe('the verification of waits', () => {
       false,
       0,
     ]);
-  });
-
-  it('sends nothing to a node of an older release', async () => {
-    await start();
-    cluster.kill('n1');
-    cluster.machine('n1').entriesVersion = RULES_V8;
-    cluster.start('n1');
-    void waiter.queue('jobs').dequeue(LONG_WAIT);
-    await cluster.advance(SETTLE_MS);
-    const requests = recordRequests();
-    await cluster.advance(INTERVAL_MS);
-    expect(requests).to.have.length(0);
   });
 
   it('reports a wait in an unknown Raft group as missing', async () => {

@@ -5,9 +5,9 @@ import type { Cluster } from '../../../../protocol/client/types.js';
 import { ConcordError } from '../../../../protocol/errors.js';
 import type { CompactionState } from '../../../../protocol/schema/compaction.js';
 import { patch } from '../../../support/stub.js';
-import { SimulatedCluster } from '../../cluster/cluster.js';
+import type { SimulatedCluster } from '../../cluster/cluster.js';
 import { FileClient, pseudoRandomBytes, sha256, splitIntoChunks } from '../files/file-client.js';
-import { drainQueue, EnqueueLoad, makeLeader, startCluster, waitForConvergence } from '../scenario-helpers.js';
+import { drainQueue, EnqueueLoad, startCluster, waitForConvergence } from '../scenario-helpers.js';
 
 const BODY = 'x'.repeat(10_000);
 const BACKLOG_BYTES = 50 * BODY.length;
@@ -197,18 +197,6 @@ describe('compaction', () => {
       await files.requestValue('n2', { kind: 'chunks_have', hashes });
       await cluster.advance(6000);
       expect(chunkCounts()).to.deep.equal([6, 4, 6]);
-    });
-
-    it('fails and deletes nothing while a node runs an older release', async () => {
-      // A node cannot be downgraded once the log has newer entries, so this test needs its own cluster.
-      cluster = new SimulatedCluster(1);
-      cluster.machine('n3').entriesVersion = 4;
-      cluster.start(...cluster.ids);
-      await makeLeader(cluster, 'n1', 'c', 's0');
-      client = await cluster.result(cluster.client('a'));
-      await storeFiles();
-      expect((await compact('n1', { purge: true })).error).to.include('check that all nodes are upgraded');
-      expect(await files.get('removed', 'n1', 2)).to.deep.equal(REMOVED);
     });
   });
 });

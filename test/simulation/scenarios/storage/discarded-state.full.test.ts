@@ -1,10 +1,7 @@
 /** Tests snapshots on disks that cannot hold two copies of a shard, where a follower discards its obsolete state. */
 import { expect } from 'chai';
-import { RULES_V4, RULES_V6 } from '../../../../node/engine/rules.js';
-import { NEWEST_ENTRY_VERSION } from '../../../../node/raft/entry-batch.js';
 import { decodeStoredMetadata } from '../../../../node/storage/checkpoint-metadata.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
-import { patch } from '../../../support/stub.js';
 import { CheckpointChecker } from '../../checkers/checkpoint-checker.js';
 import { SimulatedCluster } from '../../cluster/cluster.js';
 import { leaderOf, makeLeader, waitForConvergence } from '../scenario-helpers.js';
@@ -37,7 +34,7 @@ describe('a follower whose disk cannot hold two copies of a shard', () => {
   }
 
   /** Fills the disks, and runs the queue without n3 until the others have compacted the entries that it needs. */
-  async function leaveBehind(seed = 1, leaderVersion = NEWEST_ENTRY_VERSION, largeDiskId = ''): Promise<void> {
+  async function leaveBehind(seed = 1): Promise<void> {
     cluster = new SimulatedCluster(seed, { segment_bytes: 16 << 20 });
     [first, next, onDiscarded] = [0, 0, () => {}];
     const checker = new CheckpointChecker(cluster.groups, (...range) => cluster.raftChecker.entries(...range));
@@ -45,12 +42,10 @@ describe('a follower whose disk cannot hold two copies of a shard', () => {
       if (id === 'n3') checker.onCheckpointWritten(id, metadata, content);
       if (decodeStoredMetadata(metadata.bytes).isDiscarded) onDiscarded();
     };
-    const smallDiskIds = cluster.ids.filter((id) => id !== largeDiskId);
-    for (const id of smallDiskIds) {
+    for (const id of cluster.ids) {
       cluster.disk(id).faults.total_bytes = DISK_BYTES;
       cluster.disk(id).faults.setFreeSpace(DISK_BYTES);
     }
-    for (const id of ['n1', 'n2']) cluster.machine(id).entriesVersion = leaderVersion;
     cluster.start(...cluster.ids);
     await makeLeader(cluster, 'n1', 'c', 's0');
     client = await cluster.result(cluster.client('a'));
@@ -58,7 +53,7 @@ describe('a follower whose disk cannot hold two copies of a shard', () => {
     await waitForConvergence(cluster);
     const last = stateOf('n3')?.last ?? 0;
     cluster.kill('n3');
-    while (smallDiskIds.some((id) => id !== 'n3' && (stateOf(id)?.first ?? 0) <= last + 1)) {
+    while (cluster.ids.some((id) => id !== 'n3' && (stateOf(id)?.first ?? 0) <= last + 1)) {
       await turnOver(1);
       // At full speed, the log can fill the follower's disk before its checkpoint is written.
       await cluster.advance(20);
@@ -118,26 +113,6 @@ describe('a follower whose disk cannot hold two copies of a shard', () => {
     cluster.cutPower('n2');
     cluster.start('n2');
     await expectRedundancy();
-  });
-
-  it('keeps its state if a member runs a release that might never offer another snapshot', async () => {
-    await leaveBehind(1, RULES_V4);
-    const isOutOfSpace = () => cluster.machine('n3').node?.state().groups['s0']?.incoming?.problem === 'space';
-    cluster.start('n3');
-    await cluster.until(() => isOutOfSpace() || hasDiscarded(), RECOVERY_MS_MAX);
-    expect(hasDiscarded()).to.equal(false);
-  });
-
-  it('catches up from a leader of 0.5.0 that still has the missing entries, and requests no rebuild', async () => {
-    await leaveBehind(1, RULES_V6, 'n2');
-    await restartUntilDiscarded();
-    cluster.kill('n3');
-    await makeLeader(cluster, 'n2', 's0');
-    let requestCount = 0;
-    patch(cluster.node('n2').integrity.recovery, { onRebuildRequest: () => void requestCount++ });
-    cluster.start('n3');
-    await expectRedundancy();
-    expect(requestCount).to.equal(0);
   });
 
   for (let seed = 1; seed <= 4; seed++)

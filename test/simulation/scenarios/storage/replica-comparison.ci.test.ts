@@ -3,11 +3,9 @@ import { expect } from 'chai';
 import { type LongRead, LongReaders } from '../../../../node/storage/long-readers.js';
 import type { ComparisonResult } from '../../../../protocol/schema/node-state.js';
 import { alterLastByte } from '../../../support/storage/stored-rows.js';
-import { SimulatedCluster } from '../../cluster/cluster.js';
 import {
   drainQueue,
   EnqueueLoad,
-  expectFailure,
   makeLeader,
   SMALL_BUDGETS,
   STEP_TIMEOUT_MS,
@@ -157,15 +155,5 @@ describe('replica comparison', () => {
     await faults.waitUntilStopped('s0', 'n5');
     await waitUntilReplicasEqual();
     expect(await waitForConvergence(faults.cluster)).to.equal(true);
-  });
-
-  it('rejects a compare request while a member runs release 0.2.0', async () => {
-    const cluster = new SimulatedCluster(1);
-    cluster.machine('n3').entriesVersion = 3;
-    cluster.start(...ALL_NODES);
-    await makeLeader(cluster, 'n1', 's0');
-    const client = await cluster.result(cluster.client('operator'));
-    const error = await expectFailure(cluster, client.admin('compare', { group: 's0' }, { node: 'n1' }));
-    expect(error.message).to.contain('until n3 runs 0.3.0');
   });
 });

@@ -8,6 +8,7 @@ import type { Node } from '../../../../node/server/node.js';
 import type { CallOptions, Cluster } from '../../../../protocol/client/types.js';
 import { decode } from '../../../../protocol/encoding/codec.js';
 import { OPERATIONS, type ResultOf } from '../../../../protocol/schema/operations.js';
+import { OLDEST_PEER_ENTRY_VERSION } from '../../../../protocol/wire/version-floor.js';
 import { ANY_VALUE, type VersionedValue } from '../../checkers/history/versioned-key.js';
 import type { SimulatedCluster } from '../../cluster/cluster.js';
 import type { Dice, SeedConfig } from '../../seeds/seed-config.js';
@@ -16,8 +17,6 @@ import { FeatureContext } from '../features/context.js';
 import { LoadWorkload } from './load-workload.js';
 import { StoreWorkload } from './store-workload.js';
 
-/** Version 7 lacks shard reads, `line.release`, evictions and load leases; 8 lacks `line.load` and budget reports. */
-const OLDER_ENTRY_VERSIONS = [7, 8] as const;
 /** Share of the actions that use the adapters' stores, in a seed with `usesDefaultDurability`. */
 const STORE_SHARE = 0.4;
 const LOAD_SHARE = 0.35;
@@ -48,8 +47,7 @@ export class WebCacheWorkload extends CacheWorkload {
     this.#keys = config.caches.keys;
     this.#loads = new LoadWorkload(context, config, (client) => this.killClient(client));
     this.#stores = config.usesDefaultDurability ? new StoreWorkload(context) : undefined;
-    const olderVersion = dice.pick(OLDER_ENTRY_VERSIONS);
-    for (const id of config.olderNodes ?? []) cluster.machine(id).entriesVersion = olderVersion;
+    for (const id of config.olderNodes ?? []) cluster.machine(id).entriesVersion = OLDEST_PEER_ENTRY_VERSION;
     cluster.usesTextbookCache = (client) => {
       if (dice.happens(RELEASED_CLIENT_SHARE)) this.#releasedClients.add(client);
       return this.#releasedClients.has(client);

@@ -16,9 +16,7 @@ describe('backup replication of cache writes', () => {
   /** Completes the most recent recovery request. */
   let finishRecovery: () => void;
   let replication: BackupReplication;
-  /** IDs of the connected members. `oldReleaseNodes` lists the members that run the previous release. */
   let connectedNodes: string[];
-  let oldReleaseNodes: string[];
   /**
    * Sessions of the caches whose backed-up writes this node has started to flush. `saveCallbacks` end those flushes.
    */
@@ -27,7 +25,6 @@ describe('backup replication of cache writes', () => {
 
   beforeEach(() => {
     connectedNodes = ['n1', 'n3'];
-    oldReleaseNodes = [];
     savedOwners = [];
     saveCallbacks = [];
     openSessions = [{ id: OWN_SESSION, node: 'n2' }];
@@ -56,7 +53,6 @@ describe('backup replication of cache writes', () => {
       connected: () => connectedNodes,
       isUp: (node) => connectedNodes.includes(node),
       nodeOf: (session) => (session === 1 ? 'n1' : undefined),
-      supportsShutdownQuery: (node) => !oldReleaseNodes.includes(node),
       send: (_, { kind }) => sentKinds.push(kind),
     });
   });
@@ -92,11 +88,6 @@ describe('backup replication of cache writes', () => {
     expect(replication.canStop()).to.equal(false);
     replication.receive('n3', { kind: 'needed', needed: false });
     expect(replication.canStop()).to.equal(true);
-  });
-
-  it('does not delay shutdown for members on the previous release, which do not know the shutdown request', () => {
-    oldReleaseNodes = ['n1', 'n3'];
-    expect([replication.canStop(), sentKinds]).to.deep.equal([true, []]);
   });
 
   it("discards a backed-up write once it is in the Raft log, even while the backup replica's session lease is uncertain", () => {

@@ -2,9 +2,11 @@
  * Tests log replay after a restart: committed entries are reapplied from disk, with a bounded number of reads in
  * flight.
  */
+
 import { expect } from 'chai';
 import { describeEntryBatch, type RecoveredEntryBatch } from '../../../../node/groups/create-raft-group.js';
 import { Groups } from '../../../../node/groups/groups.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../node/raft/entry-batch.js';
 import { DEFAULT_RAFT_SETTINGS } from '../../../../node/raft/types.js';
 import type { ConcordError } from '../../../../protocol/errors.js';
 import { seededRandom } from '../../../simulation/environment/time.js';
@@ -67,7 +69,7 @@ describe('log replay after a restart', () => {
         now: () => (isSlow ? now++ : now),
         wake: () => {},
         majorityWallTime: () => 0,
-        findOutdatedMember: () => 'n2',
+        findOutdatedMember: () => '',
         readBatch: (place, done) => void reads.push({ place: place as Buffer, done }),
         readRow: () => undefined,
         rowsAfter: () => [].values(),
@@ -114,6 +116,8 @@ describe('log replay after a restart', () => {
 
   it('rejects a read with NO_LEADER if it would have to wait long for the replay', () => {
     becomeLeader();
+    // Under older rules, the read would wait for their switch instead.
+    groups.coordination.machine.rules.version = NEWEST_ENTRY_VERSION;
     let rejection: ConcordError | null | undefined;
     groups.coordination.confirmRead(now + 30_000, (error) => {
       rejection = error;

@@ -1,13 +1,11 @@
 /** Tests that shards discard old fencing tokens only once they cannot be held, in batches, and equally on all nodes. */
 
 import { expect } from 'chai';
-import { PRUNED_TOKENS_MAX } from '../../../../node/engine/fences.js';
 import {
   EXEMPTIONS_PER_ENTRY_MAX,
   encodeCommandEntry,
   encodeFirstCommandEntry,
 } from '../../../../node/engine/log-entries.js';
-import { RULES_V8, RULES_V9 } from '../../../../node/engine/rules.js';
 import { FENCE_PRUNE_THRESHOLD, FencePruner } from '../../../../node/leader/fence-pruner.js';
 import { toProposal } from '../../../../node/replicas/replica.js';
 import type { OperationName } from '../../../../protocol/schema/operations.js';
@@ -129,16 +127,17 @@ describe('low-water mark of fencing tokens', () => {
 
   it('discards a large number of tokens over several log entries', () => {
     startCluster(['n1']);
-    useTokens(PRUNED_TOKENS_MAX + FENCE_PRUNE_THRESHOLD + 10);
-    lowest['n1'] = FIRST_TOKEN + PRUNED_TOKENS_MAX + FENCE_PRUNE_THRESHOLD + 10;
-    fixture.runUntil(() => tokenCount() <= FENCE_PRUNE_THRESHOLD + 10);
-    expect(tokenCount()).to.equal(FENCE_PRUNE_THRESHOLD + 10);
-    fixture.runUntil(() => tokenCount() === 0);
+    const { rows_max } = shard().machine.work;
+    const count = FENCE_PRUNE_THRESHOLD + 2 * rows_max;
+    useTokens(count);
+    lowest['n1'] = FIRST_TOKEN + count;
+    fixture.runUntil(() => tokenCount() < count);
+    expect(tokenCount()).to.equal(count - rows_max);
+    fixture.runUntil(() => tokenCount() <= FENCE_PRUNE_THRESHOLD);
   });
 
   it('exempts several entries of held tokens per commit, and passes only those of the first entry', () => {
     fixture.onIteration = () => {};
-    fixture.supportedVersion = RULES_V9;
     const held = Array.from({ length: 2500 }, (_, i) => ({ lock: `held-${i}`, token: FIRST_TOKEN + i }));
     const from = (lowest: number) => held.filter(({ token }) => token >= lowest);
     const view = { index: 100_000, held: { count: held.length, from, has: () => true } };
@@ -171,13 +170,13 @@ describe('low-water mark of fencing tokens', () => {
     runLockCommand(2, 'lock.acquire', [2, [['build', 3]], 0, 0, 0, 0, '']);
     // Tokens of locks that were released long ago.
     useTokens(FENCE_PRUNE_THRESHOLD + 1, FIRST_TOKEN, () => 1);
-    fixture.runUntil(() => tokenCount() === 0);
+    fixture.runUntil(() => tokenCount() <= FENCE_PRUNE_THRESHOLD);
     expect(floor()).to.equal(token);
     expect(fencedRead(`deploy:${token}`)).to.equal(0);
     runLockCommand(3, 'lock.release', [1, 'deploy', 0, 0]);
     runLockCommand(4, 'lock.release', [2, 'build', 0, 0]);
     useTokens(FENCE_PRUNE_THRESHOLD + 1, FIRST_TOKEN, () => token);
-    fixture.runUntil(() => tokenCount('n3') === 0);
+    fixture.runUntil(() => floor('n3') > token);
     expect(floor('n3')).to.equal(c.applied + 1);
     expect(fencedRead(`deploy:${token}`)).to.equal('FENCED');
   });
@@ -225,9 +224,8 @@ describe('pruning of fencing tokens beside long-held locks', () => {
     });
   }
 
-  function start(version: number): void {
+  function start(): void {
     fixture = new GroupsFixture();
-    fixture.supportedVersion = version;
     fixture.makeLeader('n1', 's0');
     fixture.makeLeader('n1', 'c');
     session = fixture.openSession('n1', LONG_TTL_MS);
@@ -236,7 +234,7 @@ describe('pruning of fencing tokens beside long-held locks', () => {
 
   for (const group of GROUPS)
     it(`discards released tokens in group ${group}, and accepts held tokens that the group has never seen`, () => {
-      start(RULES_V9);
+      start();
       const held = acquire('leader', 450);
       const [released = ''] = useNewLocks(group, 2000);
       expect(fencesOf(group).size).to.be.at.most(FENCE_PRUNE_THRESHOLD);
@@ -245,7 +243,7 @@ describe('pruning of fencing tokens beside long-held locks', () => {
     });
 
   it('ends the exemptions of released locks', () => {
-    start(RULES_V9);
+    start();
     const countExemptLeaders = () => [...fencesOf('s0').exemptTokens.scan('leader', 'leaderz')].length;
     const [kept = '', ...others] = acquire('leader', 450);
     useNewLocks('s0', 1500);
@@ -257,22 +255,11 @@ describe('pruning of fencing tokens beside long-held locks', () => {
   });
 
   it('adds no exemption while the held locks outnumber the tokens that could be discarded', () => {
-    start(RULES_V9);
+    start();
     acquire('leader', 500);
     useNewLocks('s0', 1400);
     expect([fencesOf('s0').size, fencesOf('s0').exemptTokens.size]).to.deep.equal([1400, 0]);
   });
-
-  for (const group of GROUPS)
-    it(`keeps all tokens above the lowest held one in group ${group} until every member supports exemptions`, () => {
-      start(RULES_V8);
-      const [held = ''] = acquire('leader', 50);
-      useNewLocks(group, 1100);
-      expect([fencesOf(group).size, fixture.replica('n1', group).machine.ignoredEntries]).to.deep.equal([1100, 0]);
-      fixture.supportedVersion = RULES_V9;
-      useNewLocks(group, 50);
-      expect([fencesOf(group).size <= FENCE_PRUNE_THRESHOLD, isAccepted(group, held)]).to.deep.equal([true, true]);
-    });
 });
 
 describe('fenced read', () => {

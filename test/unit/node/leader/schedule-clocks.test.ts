@@ -23,16 +23,11 @@ describe('late runs of a schedule', () => {
       expect([jobs(), next()]).to.deep.equal([4, 800]);
     });
 
-    it(`are coalesced into one run after a delay of over 5 s, or under the rules before 0.3.0 (${when})`, () => {
-      for (const [version, delay] of [
-        [4, 30_200],
-        [3, 4200],
-      ] as const) {
-        const { set, pass, jobs, next } = createShardWithLeader(0, version);
-        set(when);
-        pass(delay);
-        expect([jobs(), next()]).to.deep.equal([1, 800]);
-      }
+    it(`are coalesced into one run after a delay of over 5 s (${when})`, () => {
+      const { set, pass, jobs, next } = createShardWithLeader(0);
+      set(when);
+      pass(30_200);
+      expect([jobs(), next()]).to.deep.equal([1, 800]);
     });
   }
 
@@ -169,11 +164,6 @@ describe('a cron schedule created by release 0.2.0', () => {
     expect(check('0 12 * * ? *')).to.equal(undefined);
     expect(check('0 13 * * ? *')).to.contain('AWS');
   });
-
-  it('rejects the syntax `0/15` while a 0.2.0 member could become leader', () => {
-    expect(createShardWithLeader(0, 3).check('0/15 * * * *')).to.contain('n3');
-    expect(createShardWithLeader(0).check('0/15 * * * *')).to.equal(undefined);
-  });
 });
 
 describe('a leader that does not know the time zone of a schedule', () => {
@@ -189,24 +179,20 @@ describe('a leader that does not know the time zone of a schedule', () => {
   };
   afterEach(restoreTimeZones);
 
-  for (const [version, zone] of [
-    [3, 'Africa/Accra'],
-    [4, 'Africa/Dakar'],
-  ] as const)
-    it(`produces the planned run, logs the problem once, and leaves planning to a later leader (rules version ${version})`, () => {
-      const { set, elect, pass, jobs, next, problem, problems } = createShardWithLeader(0, version);
-      set(NIGHTLY_CRON, zone);
-      hideTimeZones();
-      elect();
-      pass(3 * HOUR_MS);
-      pass(DAY_MS + HOUR_MS);
-      expect([jobs(), next(), problems.length]).to.deep.equal([1, null, 1]);
-      expect(problems[0]).to.contain(`${zone} is unknown`);
-      expect(problem()).to.equal(version === 4 ? problems[0] : undefined);
-      restoreTimeZones();
-      elect();
-      expect([jobs(), next(), problem()]).to.deep.equal([version === 4 ? 2 : 1, 23 * HOUR_MS, undefined]);
-    });
+  it('produces the planned run, logs the problem once, and leaves planning to a later leader', () => {
+    const { set, elect, pass, jobs, next, problem, problems } = createShardWithLeader(0);
+    set(NIGHTLY_CRON, 'Africa/Dakar');
+    hideTimeZones();
+    elect();
+    pass(3 * HOUR_MS);
+    pass(DAY_MS + HOUR_MS);
+    expect([jobs(), next(), problems.length]).to.deep.equal([1, null, 1]);
+    expect(problems[0]).to.contain('Africa/Dakar is unknown');
+    expect(problem()).to.equal(problems[0]);
+    restoreTimeZones();
+    elect();
+    expect([jobs(), next(), problem()]).to.deep.equal([2, 23 * HOUR_MS, undefined]);
+  });
 });
 
 describe('queue listing', () => {

@@ -159,7 +159,7 @@ describe('session expiry on the leader', () => {
     const sessions = fixture.openSessions('n1', 2250, 1000);
     const endedCounts = recordEndedCounts(fixture.replica('n1', 'c').machine);
     fixture.runUntil(() => !sessions.some((session) => isAlive(session)));
-    expect(endedCounts).to.deep.equal([500, 500, 500, 500, 250]);
+    expect(endedCounts).to.deep.equal(Array(18).fill(125));
   });
 
   it('scans over 10,000 sessions incrementally and expires all of them', () => {

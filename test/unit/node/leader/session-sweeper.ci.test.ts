@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { encodeFirstCommandEntry } from '../../../../node/engine/log-entries.js';
 import { toProposal } from '../../../../node/replicas/replica.js';
-import { GroupsFixture, RecordingClient, recordEndedCounts } from '../../../support/node/groups-fixture.js';
+import { GroupsFixture, RecordingClient } from '../../../support/node/groups-fixture.js';
 import { commandEnvelope } from '../../../support/services/test-replica.js';
 
 const TTL_MS = 2000;
@@ -139,21 +139,6 @@ describe('sweep of ended sessions from a shard', () => {
     expect(lanes(), 'the sweep was rejected').to.deep.equal([session]);
     fixture.unreachableReplicas.clear();
     fixture.runUntil(() => lanes().length === 0, 4000);
-  });
-
-  it('divides ended sessions that have hundreds of waiting commands among several entries', () => {
-    startCluster(['n1']);
-    const replica = fixture.replica('n1', 's0');
-    const sessions = fixture.openSessions('n1', 5, TTL_MS);
-    for (const session of sessions)
-      for (let lane = 1; lane <= 250; lane++) {
-        const envelope = commandEnvelope('s0', session, lane, 'queue.dequeue', [LONG_TTL_MS]);
-        replica.propose(toProposal(encodeFirstCommandEntry(Math.max(...sessions), envelope)), null);
-      }
-    fixture.runUntilIdle();
-    const endedCounts = recordEndedCounts(replica.machine);
-    fixture.runUntil(() => lanes().length === 0);
-    expect(endedCounts).to.deep.equal([2, 2, 1]);
   });
 
   it('sweeps more sessions than fit in one entry', () => {

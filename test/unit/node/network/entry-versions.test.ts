@@ -7,35 +7,44 @@ describe('detection of members that run an older release', () => {
     findOutdatedMember(
       ['n2', 'n3'],
       { announced: new Map(Object.entries(announced)), bootIds, relayed: new Map() },
-      2,
+      10,
       (id) => voters.includes(id),
     );
 
   it('reports an outdated member even if it is not a voter, because any Raft group can move to that member', () => {
-    expect(outdated({ n2: 2, n3: 1 }, {}, 'n2')).to.equal('n3');
-    expect(outdated({ n2: 2, n3: 2 }, {}, 'n2', 'n3')).to.equal('');
+    expect(outdated({ n2: 10, n3: 9 }, {}, 'n2')).to.equal('n3');
+    expect(outdated({ n2: 10, n3: 10 }, {}, 'n2', 'n3')).to.equal('');
   });
 
   it('reports a member of unknown version only if it is a voter in the Raft group', () => {
-    expect(outdated({ n2: 2 }, {}, 'n2', 'n3')).to.equal('n3');
-    expect(outdated({ n2: 2 }, {}, 'n2')).to.equal('');
+    expect(outdated({ n2: 10 }, {}, 'n2', 'n3')).to.equal('n3');
+    expect(outdated({ n2: 10 }, {}, 'n2')).to.equal('');
   });
 
   it('does not report a member of unknown version if its persisted boot ID comes from a recent release', () => {
-    expect(outdated({ n2: 2 }, { n3: '7-00cc' }, 'n2', 'n3')).to.equal('');
-    expect(outdated({ n2: 2, n3: 1 }, { n3: '7-00cc' }), 'unless the member was downgraded').to.equal('n3');
+    expect(outdated({ n2: 10 }, { n3: '7-00cc-10' }, 'n2', 'n3')).to.equal('');
+    expect(outdated({ n2: 10, n3: 9 }, { n3: '7-00cc-10' }), 'unless the member was downgraded').to.equal('n3');
   });
 
   it('reports a member whose recorded boot ID comes from a release older than the required version', () => {
     const outdated = (bootId: string) =>
-      findOutdatedMember(['n3'], { announced: new Map(), bootIds: { n3: bootId }, relayed: new Map() }, 3, () => true);
-    expect([outdated('7-000000cc'), outdated('8-000000cc-3')]).to.deep.equal(['n3', '']);
+      findOutdatedMember(['n3'], { announced: new Map(), bootIds: { n3: bootId }, relayed: new Map() }, 10, () => true);
+    expect([outdated('7-000000cc'), outdated('8-000000cc-9'), outdated('9-000000cc-10')]).to.deep.equal([
+      'n3',
+      'n3',
+      '',
+    ]);
   });
 
   it('accepts the version that other nodes report for a member, unless the member itself reported an older one', () => {
-    const relayed = new Map([['n3', 2]]);
+    const relayed = new Map([['n3', 10]]);
     const outdated = (announced: [string, number][]) =>
-      findOutdatedMember(['n3'], { announced: new Map(announced), bootIds: {}, relayed }, 2, () => true);
-    expect([outdated([]), outdated([['n3', 1]])]).to.deep.equal(['', 'n3']);
+      findOutdatedMember(['n3'], { announced: new Map(announced), bootIds: {}, relayed }, 10, () => true);
+    expect([outdated([]), outdated([['n3', 9]])]).to.deep.equal(['', 'n3']);
+  });
+
+  it('counts an absent member as supporting the version floor, even with an older or no boot ID', () => {
+    const sources = { announced: new Map(), bootIds: { n2: '7-000000cc', n3: '8-000000cc-8' }, relayed: new Map() };
+    expect(findOutdatedMember(['n2', 'n3', 'n4'], sources, 9, () => true)).to.equal('');
   });
 });

@@ -19,7 +19,6 @@ describe('a leader that proposes timestamp entries', () => {
     clockOffset_ms = 0;
     clocksDisagree = false;
     fixture = new GroupsFixture(['n1', 'n2', 'n3']);
-    fixture.supportedVersion = 3;
     fixture.wallTime = () => (clocksDisagree ? 0 : START_TIME_MS + fixture.now + clockOffset_ms);
     fixture.makeLeader('n1', 's0');
   });
@@ -116,17 +115,6 @@ describe('a leader that proposes timestamp entries', () => {
     clockOffset_ms = HOUR_MS;
     expect(propose()).to.equal(2);
     expect(groupWallTime() - before).to.be.closeTo(fixture.now - since, 100);
-  });
-
-  it("logs no timestamp entries until every member's release supports them", () => {
-    fixture.supportedVersion = 2;
-    expect(propose()).to.equal(1);
-    expect(shardReplica().machine.timeline.hasTimestamp).to.equal(false);
-    fixture.supportedVersion = 3;
-    expect([propose(), shardReplica().machine.timeline.hasTimestamp]).to.deep.equal([2, true]);
-    fixture.supportedVersion = 2;
-    clockOffset_ms = 1000;
-    expect(propose(), 'timestamp entries continue once they have started').to.equal(2);
   });
 
   it("waits briefly for the peers' clock readings before logging the time as unknown", () => {

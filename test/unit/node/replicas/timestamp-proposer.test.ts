@@ -1,7 +1,6 @@
 /** Tests when a leader logs the wall-clock time, and what the timestamp entry contains. */
 import { expect } from 'chai';
 import { decodeEntry } from '../../../../node/engine/log-entries.js';
-import { RULES_V3, RULES_V4 } from '../../../../node/engine/rules.js';
 import { TimestampProposer } from '../../../../node/replicas/timestamp-proposer.js';
 
 const WALL_TIME_MS = 1_700_000_000_000;
@@ -44,11 +43,12 @@ describe('timestamp proposer', () => {
     expect(observe(0)).to.deep.equal({ wall: WALL_TIME_MS, uncertainty_ms: 5000, time: 0 });
   });
 
-  it('logs an uncertain wall-clock time as unknown until all members support log entry version 4', () => {
-    const reading = observe(WALL_TIME_MS, 5000);
-    expect([RULES_V3, RULES_V4].map((version) => decodeEntry(proposer.encodeEntry(reading, version)))).to.deep.equal([
-      { kind: 'date', wall: 0, isClockReset: false },
-      { kind: 'date', wall: WALL_TIME_MS, isClockReset: false, spread: 5000 },
-    ]);
+  it('logs the uncertainty of the wall-clock time', () => {
+    expect(decodeEntry(proposer.encodeEntry(observe(WALL_TIME_MS, 5000)))).to.deep.equal({
+      kind: 'date',
+      wall: WALL_TIME_MS,
+      isClockReset: false,
+      spread: 5000,
+    });
   });
 });

@@ -1,6 +1,6 @@
 /** Tests that a node responds to every admin request, whether the data comes from memory or from disk. */
 import { expect } from 'chai';
-import { encodeFirstCommandEntry } from '../../../../node/engine/log-entries.js';
+import { encodeFirstCommandEntry, encodeTickEntry } from '../../../../node/engine/log-entries.js';
 import { toProposal } from '../../../../node/replicas/replica.js';
 import { AdminHandler } from '../../../../node/requests/admin.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
@@ -134,11 +134,16 @@ describe('admin requests', () => {
 
   describe('the `log` request', () => {
     let session: number;
-    /** Index of the no-op entry that began the current term. */
-    let noopIndex: number;
+    /** Index of the tick entry that precedes the commands. */
+    let tickIndex: number;
 
     function appendEntries(): void {
-      noopIndex = fixture.replica('n1', 's0').raft.log.last;
+      // A leader's first batch also logs the time, so only the second tick has a batch of its own.
+      for (let i = 0; i < 2; i++) {
+        fixture.replica('n1', 's0').propose(toProposal(encodeTickEntry()), null);
+        fixture.runUntilIdle();
+      }
+      tickIndex = fixture.replica('n1', 's0').raft.log.last;
       session = fixture.openSession('n1');
       for (let lane = 1; lane <= 5; lane++) {
         const body = encode('x'.repeat(100 * lane));
@@ -153,7 +158,7 @@ describe('admin requests', () => {
       responseTo(sendRequest('log', { group: 's0', ...argument }, { node })) as ListedLogEntry[];
     /** Returns the indexes of the listed log entries, relative to the term's no-op entry. */
     const listIndexes = (count: number, from?: number) =>
-      readLog(from === undefined ? { count } : { count, from: noopIndex + from }).map(({ index }) => index - noopIndex);
+      readLog(from === undefined ? { count } : { count, from: tickIndex + from }).map(({ index }) => index - tickIndex);
 
     it('marks a retry of a command that has run, but not one whose first attempt was rejected for a gap', () => {
       appendEntries();
@@ -181,7 +186,7 @@ describe('admin requests', () => {
       expect(listIndexes(9, 5)).to.deep.equal([5]);
       expect(listIndexes(9, 6)).to.deep.equal([]);
       expect(listIndexes(0)).to.deep.equal([]);
-      expect(readLog({ count: 1000 })).to.have.length(noopIndex + 5);
+      expect(readLog({ count: 1000 })).to.have.length(tickIndex + 5);
       expect(readLog({ count: 1, from: 0 })[0]?.index).to.equal(1);
     });
 
@@ -190,14 +195,14 @@ describe('admin requests', () => {
       const [first, second] = readLog({ count: 6 });
       const { term } = fixture.replica('n1', 's0').raft;
       expect(first).to.deep.include({
-        index: noopIndex,
+        index: tickIndex,
         term,
-        kind: 'noop',
+        kind: 'tick',
         session: null,
-        bytes: 0,
+        bytes: 1,
         on: ['n1', 'n2', 'n3'],
       });
-      expect(second).to.deep.include({ index: noopIndex + 1, term, kind: 'command', session });
+      expect(second).to.deep.include({ index: tickIndex + 1, term, kind: 'command', session });
       expect(second?.command).to.contain('enqueue');
       fixture.stalledReplicas.add('n2/s0');
       fixture.replica('n1', 's0').propose(toProposal(Buffer.from([20])), null);
@@ -226,12 +231,12 @@ describe('admin requests', () => {
     it('reports the compacted entries and the checkpoint that replaces them', () => {
       appendEntries();
       const { raft } = fixture.replica('n1', 's0');
-      checkpoint = noopIndex + 3;
-      raft.compact(noopIndex + 2, checkpoint);
+      checkpoint = tickIndex + 3;
+      raft.compact(tickIndex + 2, checkpoint);
       const [compactedRow, ...remainingRows] = readLog({ count: 1000 });
-      const command = `entries up to ${noopIndex + 2} were compacted; the checkpoint at ${noopIndex + 3} replaces them`;
+      const command = `entries up to ${tickIndex + 2} were compacted; the checkpoint at ${tickIndex + 3} replaces them`;
       expect(compactedRow).to.deep.equal({
-        index: noopIndex + 2,
+        index: tickIndex + 2,
         term: raft.term,
         kind: 'released',
         session: null,
@@ -241,7 +246,7 @@ describe('admin requests', () => {
         summary: command,
         deduplicated: false,
       });
-      expect(remainingRows.map(({ index }) => index - noopIndex)).to.deep.equal([3, 4, 5]);
+      expect(remainingRows.map(({ index }) => index - tickIndex)).to.deep.equal([3, 4, 5]);
       // A request for a few entries inside the compacted range returns the first entries that still exist.
       expect(listIndexes(2, 1)).to.deep.equal([2, 3, 4]);
       expect(listIndexes(2, 3)).to.deep.equal([3, 4]);
@@ -252,12 +257,12 @@ describe('admin requests', () => {
       startCluster(['n1', 'n2', 'n3'], 0);
       appendEntries();
       const { raft } = fixture.replica('n1', 's0');
-      for (let index = noopIndex; index <= noopIndex + 2; index++) compactedIndexes.add(index);
-      expect(readLog({ count: 6 }).map(({ index, kind }) => [index - noopIndex, kind])).to.deep.equal(
+      for (let index = tickIndex; index <= tickIndex + 2; index++) compactedIndexes.add(index);
+      expect(readLog({ count: 6 }).map(({ index, kind }) => [index - tickIndex, kind])).to.deep.equal(
         [3, 4, 5].map((index) => [index, 'command']),
       );
-      raft.compact(noopIndex + 2, noopIndex + 2);
-      checkpoint = noopIndex + 2;
+      raft.compact(tickIndex + 2, tickIndex + 2);
+      checkpoint = tickIndex + 2;
       expect(readLog({ count: 6 }).map(({ kind }) => kind)).to.deep.equal([
         'released',
         'command',

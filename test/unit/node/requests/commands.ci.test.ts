@@ -323,21 +323,16 @@ describe('command submission', () => {
   it("rejects a command with UNKNOWN_COMMAND while a member's release does not support it", () => {
     const session = fixture.openSession('n2');
     fixture.advance(200);
-    fixture.supportedVersion = 1;
-    expect(responseTo(enqueue(session, 1)), 'a command that the old release supports runs').to.equal(1);
-    const rejected = send(session, 2, 'queue.take', [0]);
+    expect(responseTo(enqueue(session, 1)), 'a command that the previous release supports runs').to.equal(1);
+    const rejected = send(session, 2, 'line.unbind', []);
     expectDefiniteError(rejected, 'UNKNOWN_COMMAND');
     expect(client.failure(rejected)?.message).to.equal(
       'n3 is not known to run a release that supports this command: upgrade that node first',
     );
-    fixture.supportedVersion = 2;
-    expect(responseTo(send(session, 2, 'queue.take', [0]))).to.deep.equal([1, MESSAGE_BODY]);
-    fixture.supportedVersion = 1;
-    const after = responseTo(send(session, 3, 'queue.take', [0]));
-    expect(
-      after,
-      'the state already has an unconfirmed delivery, which the old release does not support either',
-    ).to.equal(null);
+    fixture.supportedVersion = 10;
+    expect(responseTo(send(session, 2, 'line.unbind', []))).to.equal(false);
+    fixture.supportedVersion = 9;
+    expect(responseTo(send(session, 3, 'line.unbind', [])), 'the shard already has the newer rules').to.equal(false);
   });
 
   it("waits for a cache session's `session.open` to be applied before a close marks that session as expiring", () => {

@@ -79,6 +79,7 @@ describe('a listing that examines many names', () => {
 
   it('starts again if a snapshot replaces the state', () => {
     const machine = createShardMachine('s0');
+    machine.rules.version = fixture.supportedVersion;
     addKeys(machine, ['a4999']);
     expect(list('line.list', ['*4999', '', 10], () => replaceState(machine)).found).to.deep.equal(['a4999']);
   });

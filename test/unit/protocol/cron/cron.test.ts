@@ -1,6 +1,6 @@
 /** Tests the accepted cron syntax, time zones and daylight-saving changes. */
 import { expect } from 'chai';
-import { findScheduleProblem, usesNewCronSyntax } from '../../../../protocol/cron/dialect.js';
+import { findScheduleProblem } from '../../../../protocol/cron/dialect.js';
 import { previewCronRuns } from '../../../../tui/commands/definitions/queues/next-runs.js';
 
 /** The current time for all tests, which falls on a Monday. */
@@ -71,14 +71,6 @@ describe('cron syntax', () => {
   for (const [cron, reason] of rejectedCases)
     it(`rejects \`${cron}\` and reports the reason`, () =>
       expect(findScheduleProblem(cron, '', NOW_MS)).to.contain(reason));
-
-  it('detects expressions that release 0.2.0 cannot parse', () => {
-    expect(['0/15 * * * *', '*/15 * * * *', '2030-01-01T08:00'].map(usesNewCronSyntax)).to.deep.equal([
-      true,
-      false,
-      false,
-    ]);
-  });
 });
 
 describe('time zone of a schedule', () => {
