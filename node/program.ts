@@ -131,6 +131,7 @@ async function main(args: readonly string[]): Promise<void> {
   const options = {
     ...rest,
     isConnectionsDefault: resolved.origins.connections.startsWith('default'),
+    copies: config.replicas,
     isShardCountDefault: resolved.origins.shards === 'default',
     raft: {
       ...DEFAULT_RAFT_SETTINGS,

@@ -161,13 +161,6 @@ function combineSources(
       names,
       names.flatMap((name) => origins[name] ?? []),
     );
-  // `copies` is the name of the setting `replicas` in releases up to 0.2.0.
-  const replicas = origins.replicas === 'default' ? config.copies : config.replicas;
-  if (origins.copies !== 'default' && config.copies !== replicas)
-    addConflict(
-      ['copies', 'replicas'],
-      `copies: conflicts with its newer name replicas, which is ${replicas}: remove copies`,
-    );
   if (typeof config.listen === 'string' && isAddress(config.listen)) checkExposure(config, addConflict);
   // Conflicts between settings can be checked only if each setting is valid.
   if (errors.isEmpty) checkConflicts(config, addConflict);
@@ -209,8 +202,6 @@ function combineSources(
       ...(origins.public_queue_metrics === 'default' && { public_queue_metrics: isOpenToScrapers(config) }),
       ...(origins.shards === 'default' && { shards: defaultShardCount(config.peers.size) }),
       ...resolvePeersAndJoin(config),
-      replicas,
-      copies: replicas,
     },
     origins: origins as Record<SettingName, string>,
     unknownVariables: Object.keys(variables).filter(

@@ -88,16 +88,15 @@ export class OperationDispatcher {
       fields = readArgument?.(request.body) ?? toFields(operation.argument.check(decode(request.body)));
     } catch (error) {
       const hasSpecificCode = useSpecificCodes && error instanceof FieldError && error.code !== undefined;
-      return hasSpecificCode ? rejection(error.code, error.message) : rejectMalformed(name, operation);
+      return hasSpecificCode ? rejection(error.code, error.message) : rejectMalformed(name);
     }
     return handle(fields, request, at, effects);
   }
 }
 
-export function rejectMalformed(
-  name: string,
-  { malformedMessage }: Pick<Operation<unknown, unknown>, 'malformedMessage'> = {},
-): Rejection {
-  const defaultMessage = `invalid request: ${name} has other arguments than those sent; see protocol/docs/reference.md`;
-  return rejection('INVALID', malformedMessage ?? defaultMessage);
+export function rejectMalformed(name: string): Rejection {
+  return rejection(
+    'INVALID',
+    `invalid request: ${name} has other arguments than those sent; see protocol/docs/reference.md`,
+  );
 }

@@ -29,9 +29,7 @@ export function validateArgument(operationNumber: number, body: Buffer): Concord
   try {
     argument = operation.argument.check(decode(body));
   } catch (error) {
-    const code = fieldErrorCodeOf(error);
-    const message = `${name}: ${(error as Error).message}`;
-    return new ConcordError(code ?? 'INVALID', code === undefined ? (operation.malformedMessage ?? message) : message);
+    return new ConcordError(fieldErrorCodeOf(error) ?? 'INVALID', `${name}: ${(error as Error).message}`);
   }
   const violation = findViolation(operation.argument, argument);
   return violation && new ConcordError(violation.code ?? 'INVALID', `${name}: ${violation.message}`);

@@ -21,7 +21,7 @@ import { type Requester, replaceResponse, toFailureFields } from '../network/cli
 import type { Replica } from '../replicas/replica.js';
 import { NO_SUCH_QUEUE, NOT_BATCHABLE } from '../services/queues/extensions/batches.js';
 import { isReleasingOwnHold } from './hold-release.js';
-import { checkArgumentVersion } from './version-check.js';
+import { checkArgumentVersion, checkRetired } from './version-check.js';
 
 const BATCH_OPERATION = OPERATIONS['queue.batch'];
 const NOT_BATCHABLE_ERROR = new ConcordError(NOT_BATCHABLE.code, NOT_BATCHABLE.message);
@@ -49,7 +49,7 @@ export function screenBatch(
   let routed: BatchedCommand | undefined;
   const check = (command: BatchedCommand): ConcordError | undefined => {
     const { operation, name, body } = command;
-    if (findBatchable(operation, body) === undefined) return NOT_BATCHABLE_ERROR;
+    if (findBatchable(operation, body) === undefined) return checkRetired(operation) ?? NOT_BATCHABLE_ERROR;
     const denial = checks.checkPermissions && findDenial({ ...batch, ...command }, checks);
     if (denial !== undefined) return denial;
     if (routed?.operation !== operation || routed.name !== name) {

@@ -16,7 +16,7 @@ import { canReleaseHold, isReleasingOwnHold } from './hold-release.js';
 import { encodeLaneVoid, encodeUnfencedLaneVoid, replaceVoidError } from './rejection.js';
 import { checkReservedLock } from './reserved-lock.js';
 import { spaceUseOf } from './space-use.js';
-import { checkArgumentVersion } from './version-check.js';
+import { checkArgumentVersion, checkRetired } from './version-check.js';
 import { WorkBudget } from './work-budget.js';
 
 const QUEUE_BATCH = OPERATIONS['queue.batch'].number;
@@ -77,6 +77,7 @@ export class CommandHandler {
     }
     if (envelope.fence !== '') screenReply(client, correlation, envelope, replica);
     const invalid =
+      checkRetired(envelope.operation) ??
       validateArgument(envelope.operation, envelope.body) ??
       checkArgumentVersion(replica, envelope.operation, envelope.body) ??
       checkReservedLock(envelope) ??

@@ -8,14 +8,12 @@ import { readArgument } from '../engine/fast-codec.js';
 import type { Replica } from '../replicas/replica.js';
 import { ShardQueueService } from '../services/queues/queues.js';
 
-const QUEUE_SCHEDULE = OPERATIONS['queue.schedule'].number;
 const SCHEDULE_SET = OPERATIONS['schedule.set'].number;
 
 /** Returns the cron schedule that a command sets, or undefined for any other command. */
 export function readCronSchedule(operation: number, body: Buffer): FieldsOf<'queue.schedule'> | undefined {
   const nested = operation === SCHEDULE_SET ? readArgument('schedule.set', body)?.schedule : undefined;
-  const schedule =
-    operation === QUEUE_SCHEDULE ? readArgument('queue.schedule', body) : nested && SCHEDULE.toFields(nested);
+  const schedule = nested && SCHEDULE.toFields(nested);
   return schedule?.cron ? schedule : undefined;
 }
 

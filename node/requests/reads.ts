@@ -13,6 +13,7 @@ import type { GroupMachine } from '../state-machine/group-machine.js';
 import { REQUEST_OUTCOMES } from '../stats/request-counts.js';
 import { screenReply } from './chunk-screening.js';
 import { withLeaderHint } from './redirects.js';
+import { checkRetired } from './version-check.js';
 import { WorkBudget } from './work-budget.js';
 
 const LINE_WATCH = CACHE_SERVICE.operations['line.watch'].number;
@@ -158,8 +159,8 @@ export class ReadHandler {
 
   #checkRead(replica: Replica, message: MessageOf<'read'>): ConcordError | undefined {
     if (!this.#groups.isMemberOf(replica)) return this.#host.notLeaderError(replica);
-    const routingError = this.#groups.checkRouting(message);
-    if (routingError !== undefined) return routingError;
+    const error = checkRetired(message.operation) ?? this.#groups.checkRouting(message);
+    if (error !== undefined) return error;
     // Only the leader pushes later recalls to a cache, so `line.watch` must go to the leader.
     if (message.operation === LINE_WATCH && !replica.raft.isLeader) return this.#host.notLeaderError(replica);
     // A read with a fencing token must be a log entry, so that all later commands see the token.

@@ -2,6 +2,7 @@
  * Serves subscriptions: reads that the leader repeats whenever an applied entry changes their topic. A subscription
  * adds no log entry and buffers nothing. Its argument is its cursor, so a client can resume it at the next leader.
  */
+
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
@@ -23,6 +24,7 @@ import { screenResult } from './chunk-screening.js';
 import type { ReadHost } from './reads.js';
 import { requiredAccessOf } from './required-permissions.js';
 import { TopicIndex } from './topic-index.js';
+import { checkRetired } from './version-check.js';
 
 /** Time limit per loop iteration for reading subscriptions. The next iteration continues. */
 const SERVE_BUDGET_MS = 5;
@@ -200,6 +202,7 @@ export class SubscriptionTable {
         `the cursor is from cluster ${cluster}, not from ${this.#host.clusterName()}: subscribe again without a cursor`,
       );
     const error =
+      checkRetired(operation) ??
       validateArgument(operation, request.body) ??
       this.#groups.checkRouting(request) ??
       this.#checkReplica(replica) ??

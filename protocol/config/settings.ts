@@ -155,14 +155,6 @@ export const SETTINGS = {
     meaning:
       'initial replication factor: 3 tolerates one node failure, 5 tolerates two; change it later with `concord replicas`',
   },
-  copies: {
-    kind: 'number',
-    default: REPLICAS_DEFAULT,
-    min: 1,
-    max: REPLICAS_MAX,
-    part: 'new clusters',
-    meaning: 'former name of the replicas setting, the initial replication factor',
-  },
   from: {
     kind: 'path',
     default: '',

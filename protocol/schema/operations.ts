@@ -47,3 +47,14 @@ export function findOperation(number: number): DeclaredOperation | undefined {
 export function traitsOf(number: number): OperationTraits {
   return findOperation(number)?.operation ?? {};
 }
+
+/** True if nodes refuse requests for the operation. Log entries that contain it are still applied. */
+export function isRetired({
+  supersededBy,
+  isStillServed,
+}: {
+  readonly supersededBy?: string;
+  readonly isStillServed?: boolean;
+}): boolean {
+  return supersededBy !== undefined && !isStillServed;
+}

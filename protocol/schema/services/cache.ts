@@ -200,7 +200,6 @@ const LIST_LINES = read(87, {
   since: 2,
   needs: READ_ALL_ACCESS,
   argument: params(param('glob', key, 'the pattern that the keys must match'), ...PAGE),
-  malformedMessage: 'invalid argument for line.list: expected [glob, after, limit]',
   result: list(tuple(key, u53, u32, session, u32, u32), lines_per_command_max.value),
   description:
     'Lists the cache lines (cached keys) of one shard in key order. Result: one row per key, `[key, version, ownership, owner, sharers, waiting requests]`. Ownership is 0 (free), 1 (shared), 2 (owned by one cache) or 3 (owned by a cache whose session has ended).',
@@ -305,7 +304,6 @@ export const CACHE_SERVICE = {
       needs: ({ mode }, name) => [mode === TAKE_MODE.S ? readAccess('key', name) : writeAccess('key', name)],
       nameRule: KEY_NAMING,
       argument: params(param('mode', takeMode, 'the kind of hold to request'), BACKUP),
-      malformedMessage: 'invalid argument for line.take: expected [mode, backup], with a mode of 1 to 3',
       result: tuple(u53, u32, record, session),
       description:
         "Acquires a cache line: the right of the sending cache to keep a copy of a key. Mode 1 requests a shared copy, and mode 3 exclusive ownership. Mode 2 requests ownership if no other cache holds the line, and otherwise a shared copy. Result: `[grant, state, record, backup]`. `grant` is a number that identifies this hold, `state` is 1 (shared) or 2 (exclusive), and `record` has the value and its version. If `grant` is 0, the cache holds nothing and must not keep the value. `grant` is 0 in every mode if the session's TTL is above 2,500 ms or the key is that of a BullMQ scheduler or deduplication id, and in mode 3 if the key is watched or bound to a session. The cache must then send its writes through the log. If other caches must first relinquish the line, the leader responds with `pending` and sends the result later.",
@@ -336,7 +334,6 @@ export const CACHE_SERVICE = {
             record === null && keep !== HELD_LINE_STATE.E ? NO_PERMISSION : writeAccess('key', key),
           ),
       argument: soleParam('lines', list(GIVEN_LINE, lines_per_command_max.value)),
-      malformedMessage: 'invalid argument for line.give: expected [[key, grant, state, backup, record]...]',
       result: list(flag, lines_per_command_max.value),
       description:
         "Relinquishes or downgrades the sender's cache lines (its copies of keys), and writes their values back to the shard. The argument has one item per key, all of the same shard. `keep` is the state in which the sender keeps the line. Result: a success flag per item. A record whose last item is `[[0, 0, 0]]` keeps the stored expiry. If that list ends with a further `[0, 0, 2]`, the value is evictable; a grant reports this with `[0, 0, 1]`.",
@@ -365,7 +362,6 @@ export const CACHE_SERVICE = {
       since: 2,
       needs: ({ records }) => records.map(([key]) => writeAccess('key', key)),
       argument: params(OWNER, param('last', flag, 'end the recovery'), RECORDS),
-      malformedMessage: 'invalid argument for line.recover: expected [owner, last, [[key, record]...]]',
       result: u53,
       description:
         "Stores the unflushed writes of a cache whose session has ended. The sender is that cache's backup replica, which has copies of those writes. Result: the number of records that were newer than the stored ones. If `last` is true, the shard also frees the ended cache's lines for which the sender is the backup replica.",
@@ -378,7 +374,6 @@ export const CACHE_SERVICE = {
       since: 3,
       needs: ({ records }) => records.map(([key]) => writeAccess('key', key)),
       argument: params(OWNER, RECORDS),
-      malformedMessage: 'invalid argument for line.save: expected [owner, [[key, record]...]]',
       result: u53,
       description:
         "Stores the unflushed writes of a cache that has become unreachable. That cache's backup replica, which has copies of the writes, sends them in case it fails too. Result: the number of records that were newer than the stored ones. The unreachable cache keeps its cache lines, but from then on the shard accepts its records only if they are newer.",
@@ -411,7 +406,6 @@ export const CACHE_SERVICE = {
       ...WRITES_KEY,
       grows: writesValue,
       argument: params(VALUE, EXPIRY, CONDITION, evictableOrKept(false)),
-      malformedMessage: 'invalid argument for line.write: expected [value, expire_ms, condition]',
       result: tuple(u53),
       description:
         "Writes a cache key through the Raft log. Result: `[new version]`. If the condition on the key's version or value does not hold, the command fails with `CONFLICT` and the details `version` and `value`. If the command has to wait, the leader responds with `pending` and sends the result later.",
@@ -449,7 +443,6 @@ export const CACHE_SERVICE = {
       since: 2,
       ...READS_KEY,
       argument: params(),
-      malformedMessage: 'invalid argument for line.read: expected []',
       result: tuple(value, u53),
       description:
         'Reads a cache key through the Raft log, which is required for a read with a fencing token. Result: `[value, version]`. If the command has to wait, the leader responds with `pending` and sends the result later.',
@@ -460,7 +453,6 @@ export const CACHE_SERVICE = {
       since: 2,
       needs: ({ session }) => [{ session }],
       argument: params(param('session', session, 'the session of the cache')),
-      malformedMessage: 'invalid argument for line.watch: expected [session]',
       result: tuple(list(tuple(key, u53, u32), LIMITS.items_max), list(tuple(session, key), LIMITS.items_max)),
       description:
         "Subscribes a cache to a shard's requests to relinquish or recover cache lines (copies of keys). Send it to the shard's leader, and again after a leader change or a reconnect. Result: two lists of open requests. The first has `[key, grant, state to keep]` for each line that the cache must relinquish. The second has `[owner, key]` for each line that the cache must recover, as the backup replica of an owner whose session has ended. Later requests arrive as `recalls` messages on the same connection.",

@@ -69,7 +69,6 @@ export const CLUSTER_SERVICE = {
       since: 1,
       needs: OPERATE_ACCESS,
       argument: JOINING_NODE,
-      malformedMessage: 'invalid argument for member.join: expected [id, address, incarnation]',
       result: tuple(
         named('cluster', text(LIMITS.name_length_max)),
         named('shards', u32),
@@ -86,7 +85,6 @@ export const CLUSTER_SERVICE = {
       since: 4,
       needs: OPERATE_ACCESS,
       argument: JOINING_NODE,
-      malformedMessage: 'invalid argument for member.move: expected [id, address, incarnation]',
       result: flag,
       description:
         'Records the new address of a cluster member. A node sends it when its address has changed. Result: whether the node is a member. Unlike `member.join`, it never admits a node and never cancels a removal.',
@@ -103,7 +101,6 @@ export const CLUSTER_SERVICE = {
           since: 9,
         }),
       ),
-      malformedMessage: 'invalid argument for member.leave: expected [id]',
       result: state,
       description:
         'Starts to remove a member from the cluster. The member gets no new replicas, and is removed when all its data has moved, or without its files if it is down. Repeating the command changes `keep_files`. Result: `"leaving"`, or `"removed"` once the removal is complete. Fails with `LAST_MEMBER` if no other member would remain.',
@@ -114,7 +111,6 @@ export const CLUSTER_SERVICE = {
       since: 1,
       needs: READ_ALL_ACCESS,
       argument: params(),
-      malformedMessage: 'invalid argument for member.list: expected []',
       result: MEMBER_ROWS,
       description:
         'Lists all current and former members of the cluster, in ID order. Result: one row per member, whose state is `"member"`, `"leaving"` or `"removed"`. If the rows do not fit one response, the read fails with `TOO_BIG`: use `member.page`.',
@@ -178,7 +174,6 @@ export const CLUSTER_SERVICE = {
       since: 1,
       needs: READ_ALL_ACCESS,
       argument: params(),
-      malformedMessage: 'invalid argument for shard.map: expected []',
       result: list(SHARD_ROW, LIMITS.shards_max),
       description:
         'Returns the nodes on which each shard should be placed. Result: one row per shard. The epoch increases with every change of the placement.',

@@ -221,7 +221,6 @@ const LIST_FILES = read(118, {
   since: 2,
   needs: READ_ALL_ACCESS,
   argument: params(...PAGE),
-  malformedMessage: 'invalid argument for file.list: expected [prefix, after, limit]',
   result: list(LISTED_FILE, limits.files_per_list_max.value),
   description:
     'Lists files in path order, one page at a time. Result: one row per file. A page can be short, so continue until a page is empty.',
@@ -268,8 +267,6 @@ export const FILE_SERVICE = {
       grows: true,
       argument: PUT_PARAMS,
       staged: (put) => put,
-      malformedMessage:
-        'invalid argument for file.put: expected [path, root, size, sha256, hash state, staged_at, nodes, condition]',
       result: tuple(version),
       description:
         'Commits a new version of a file whose chunks the client has already uploaded. Result: `[new version]`. The hash state lets later appends continue the SHA-256. The condition can require that the file has a given version, whose content type and metadata the new version then keeps. If the condition does not hold, the command fails with `CONFLICT` and the detail `version`. If it fails with `RESTAGE`, send `chunks_spread` again and retry.',
@@ -279,7 +276,6 @@ export const FILE_SERVICE = {
       since: 2,
       needs: ({ path }) => [writeAccess('file', path)],
       argument: params(PATH, CONDITION, PURGE),
-      malformedMessage: 'invalid argument for file.remove: expected [path, condition]',
       result: tuple(version),
       description:
         'Removes a file. Its versions can still be read and restored for 24 hours, unless the command purges them. Result: `[version that records the removal]`, or `[0]` for a purge of a path without versions, after which the nodes still erase the contents of deleted files.',
@@ -290,7 +286,6 @@ export const FILE_SERVICE = {
       needs: ({ from, to }) => [writeAccess('file', from), writeAccess('file', to)],
       grows: true,
       argument: params(param('from', path, 'the old path'), param('to', path, 'the new path'), CONDITION, FILE_EXPIRY),
-      malformedMessage: 'invalid argument for file.move: expected [from, to, condition]',
       result: tuple(version),
       description:
         'Renames a file. Earlier versions stay at the old path. The condition applies to the file at the new path. If `expire_ms` is nil, the file expires, and the new path has versions that do not, the command fails with `INVALID`. Result: `[version of the file at the new path]`.',
@@ -302,7 +297,6 @@ export const FILE_SERVICE = {
       needs: ({ path }) => [writeAccess('file', path)],
       grows: true,
       argument: params(PATH, param('version', version, 'the version to restore')),
-      malformedMessage: 'invalid argument for file.revert: expected [path, version]',
       result: tuple(version),
       description:
         'Restores an earlier version of a file as a new version, even if the file was removed. If no node has its contents, the command fails with `NO_COPY`. Result: `[new version]`.',
@@ -317,7 +311,6 @@ export const FILE_SERVICE = {
         param('up_to', version, 'the file version up to which the node has all chunks'),
         param('missing', list(version, limits.missing_max.value), 'the exceptions: file versions that the node lacks'),
       ),
-      malformedMessage: 'invalid argument for file.holds: expected [node, version, [missing version...]]',
       result: flag,
       description:
         'Records which file versions a node has on its disk. Only nodes send it. Result: whether the node is a member.',
@@ -351,7 +344,6 @@ export const FILE_SERVICE = {
       since: 2,
       needs: ({ path }) => [readAccess('file', path)],
       argument: LOOKUP_PARAMS,
-      malformedMessage: 'invalid argument for file.find: expected [path, version]',
       result: orNull(FIND_RESULT),
       description:
         'Looks up one version of a file. Result: the hashes are as in `file.put`. For a removed file, version 0 returns nil.',
@@ -365,7 +357,6 @@ export const FILE_SERVICE = {
       since: 2,
       needs: ({ path }) => [readAccess('file', path)],
       argument: params(PATH),
-      malformedMessage: 'invalid argument for file.versions: expected [path]',
       result: list(tuple(version, size, orNull(hash), age_ms), limits.versions_max.value + 1),
       description:
         'Lists the versions of a file, newest first. Result: one row `[version, size, sha256, age_ms]` per version. `sha256` is nil for a version that records a removal. The list is empty if the file has not existed within the last 24 hours.',

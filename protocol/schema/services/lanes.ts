@@ -57,7 +57,6 @@ export const LANE_SERVICE = {
       argument: params(
         param('sequences', list(identifier('number', u53), LIMITS.window_max), 'the sequence numbers of the commands'),
       ),
-      malformedMessage: 'invalid argument for lane.confirm: expected [[sequence number...]]',
       result: named('nil', any),
       description:
         'Confirms that the client has received the results of commands that had to wait, so that the Raft group can discard its copies. It also confirms the arrival of messages from `queue.take`, `queue.consume` or `queue.work`. Result: nil. Once all members run 0.3.0, it can be sent as an unsequenced command.',

@@ -15,7 +15,7 @@ const limits = {
   inspected_keys_max: limit(256, 'Keys in one `line.inspect`.'),
 };
 
-const LEASE = param('lease', identifier('lease', u53), 'the ID from `line.lease`');
+const LEASE = param('lease', identifier('lease', u53), 'the ID from `line.load`');
 const LEASE_TTL = param(
   'ttl_ms',
   ranged('ttl_ms', u32, 1, limits.load_ms_max.value),
@@ -54,8 +54,7 @@ export const LOAD_SERVICE = {
       supersededBy: 'line.load',
       argument: params(LEASE_TTL),
       result: tuple(oneOf('granted', 'retry', 'bypass'), u53),
-      description:
-        "Requests the load lease of a cache key that does not exist: the right to store its value with `line.fill`. The lease ends with any write or deletion of the key, after `ttl_ms`, or with the sender's session. Result: `[verdict, lease ID or 0]`. After `granted`, compute the value. After `retry`, read the key again. After `bypass`, compute the value and do not store it. While the key has another lease or an owner, the leader responds with `pending` and sends the result later.",
+      description: 'Like `line.load`, but waits until it gets the lease or the key has a value.',
       text: ({ ttl_ms }, name) => `lease ${name} to load it within ${formatExactMs(ttl_ms)}`,
     }),
     'line.load': command(254, {
@@ -66,7 +65,7 @@ export const LOAD_SERVICE = {
       argument: params(LEASE_TTL, param('waits', flag, 'wait for the end of a lease that the key has')),
       result: either(tuple(VERDICT, u53), tuple(VERDICT, u53, AWAITED_LOAD)),
       description:
-        'Like `line.lease`, but waits for at most one other lease, so that the client can bound its wait. If the next lease goes to another command, the verdict is `passed`: repeat the command. After a wait, a third item says whether the other load has `failed`, or has `ended` in any other way. Without `waits`, the verdict is `bypass` if the key has a lease.',
+        "Requests the load lease of a cache key that does not exist: the right to store its value with `line.fill`. The lease ends with any write or deletion of the key, after `ttl_ms`, or with the sender's session. Result: `[verdict, lease ID or 0]`. After `granted`, compute the value. After `retry`, read the key again. After `bypass`, compute the value and do not store it. While the key has another lease or an owner, the leader responds with `pending` and sends the result later. A command waits for at most one other lease, so that the client can bound its wait. If the next lease goes to another command, the verdict is `passed`: repeat the command. After a wait, a third item says whether the other load has `failed`, or has `ended` in any other way. Without `waits`, the verdict is `bypass` if the key has a lease.",
       text: ({ ttl_ms }, name) => `lease ${name} to load it within ${formatExactMs(ttl_ms)}`,
     }),
     'line.fill': command(150, {

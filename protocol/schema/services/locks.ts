@@ -212,7 +212,6 @@ const LIST_LOCKS = read(38, {
     LIMIT,
     param('after', name, 'the name after which to start', { default: '', since: 1 }),
   ),
-  malformedMessage: 'invalid argument for lock.list: expected [glob, session, limit] or [glob, session, limit, after]',
   result: list(LISTED_LOCK, LOCK_ROWS_MAX),
   description: 'Lists the locks that are held or waited for, in name order.',
   text: ({ glob, session }) => (session === 0 ? `locks ${glob}` : `locks ${glob} of ${session}`),
@@ -222,7 +221,6 @@ const LIST_WAIT_EDGES = read(39, {
   since: 1,
   needs: READ_ALL_ACCESS,
   argument: params(LIMIT, skipParam('skip', 'rows')),
-  malformedMessage: 'invalid argument for lock.waits: expected [limit] or [limit, skip]',
   result: list(
     tuple(session, owner, named('mode requested', u32), session, owner, lock, named('mode held', u32)),
     LOCK_ROWS_MAX,
@@ -284,8 +282,6 @@ export const LOCK_SERVICE = {
       since: 1,
       needs: ({ locks }) => locks.map(([lock]) => writeAccess('lock', lock)),
       argument: ACQUIRE_PARAMS,
-      malformedMessage:
-        'invalid argument for lock.acquire: expected [owner, [[lock, mode]...], wait_ms, hold_ms, delay_ms, birth, note]',
       result: list(GRANT, limits.locks_per_request_max.value),
       description:
         'Acquires one or more locks atomically. Result: `[lock, mode, fencing token]` for each lock, in request order. If the owner already holds a lock in that mode or a stronger one, its hold count increases. If a lock is unavailable and `wait_ms` is 0, the command fails with `WOULD_BLOCK`. With a higher `wait_ms`, the leader responds with `pending` and sends the result later, or `LOCK_TIMEOUT` after `wait_ms`.',
@@ -298,7 +294,6 @@ export const LOCK_SERVICE = {
       // No permission is needed, because a release affects and reveals only a hold of the caller's own session.
       needs: NO_PERMISSION,
       argument: RELEASE_PARAMS,
-      malformedMessage: 'invalid argument for lock.release: expected [owner, lock, token, times]',
       result: RELEASE_RESULT,
       description:
         "Releases a reentrant lock. Fails with `STALE_TOKEN` if the token is neither 0 nor the lock's current token.",
@@ -314,7 +309,6 @@ export const LOCK_SERVICE = {
       // Converting to shared mode needs no permission, because it can only weaken the caller's own hold.
       needs: ({ lock, mode }) => (mode === LOCK_MODES.s ? NO_PERMISSION : [writeAccess('lock', lock)]),
       argument: CONVERT_PARAMS,
-      malformedMessage: 'invalid argument for lock.convert: expected [owner, lock, mode, wait_ms, birth]',
       result: GRANT,
       description:
         'Changes the mode in which an owner holds a lock. A downgrade is immediate. An upgrade waits for the other holders, but goes ahead of all waiters.',
@@ -327,7 +321,6 @@ export const LOCK_SERVICE = {
       since: 1,
       needs: OPERATE_ACCESS,
       argument: params(LOCK, param('after_ms', quantity('after_ms', u32), 'the time until the revocation')),
-      malformedMessage: 'invalid argument for lock.revoke: expected [lock, after_ms]',
       result: tuple(named('token or 0', u53), countField('holders')),
       description:
         'Takes a lock away from all its holders, and notifies them through `lock.news`. If `after_ms` is 0, the revocation is immediate and the result has the revoked fencing token. Otherwise the holders are asked to release the lock within `after_ms`. A minimum hold also ends after `after_ms`, and so does a lock delay once all nodes run release 0.6.0.',
@@ -369,7 +362,6 @@ export const LOCK_SERVICE = {
       since: 1,
       needs: NO_PERMISSION,
       argument: params(param('seq', identifier('seq', u53), 'the number of the last event to confirm'), WAIT),
-      malformedMessage: 'invalid argument for lock.news: expected [seq, wait_ms]',
       result: list(
         tuple(named('seq', u53), named('kind', u53), owner, lock, token, named('ms', u53)),
         limits.session_news_max.value,
@@ -383,7 +375,6 @@ export const LOCK_SERVICE = {
       since: 1,
       needs: ({ lock }) => [readAccess('lock', lock)],
       argument: params(LOCK, skipParam('skip_holders', 'holders'), skipParam('skip_waiters', 'waiters')),
-      malformedMessage: 'invalid argument for lock.find: expected [lock] or [lock, holders to skip, waiters to skip]',
       result: orNull(
         tuple(
           lock,
@@ -406,7 +397,6 @@ export const LOCK_SERVICE = {
       since: 1,
       needs: ({ lock }) => [readAccess('lock', lock)],
       argument: params(LOCK, param('token', tokenArg, 'the fencing token to check')),
-      malformedMessage: 'invalid argument for lock.fence: expected [lock, token]',
       result: tuple(named('valid', flag), token),
       description:
         'Checks whether a fencing token is still valid, which means that the lock is currently held under that token. Result: `[valid, current token or 0]`.',

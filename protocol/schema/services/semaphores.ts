@@ -89,7 +89,6 @@ export const SEMAPHORE_SERVICE = {
       needs: ({ name }) => [writeAccess('sem', name)],
       grows: true,
       argument: params(NAME, param('limit', quantity('limit', u32), 'the number of permits')),
-      malformedMessage: 'invalid argument for sem.set: expected [name, limit]',
       result: tuple(countField('limit'), countField('free'), countField('held in total')),
       description:
         'Stores the limit of a semaphore, which overrides the `limit` of `sem.acquire`. A `limit` of 0 deletes the stored limit as soon as the semaphore has no holders or waiters.',
@@ -101,8 +100,6 @@ export const SEMAPHORE_SERVICE = {
       since: 1,
       needs: ({ name }) => [writeAccess('sem', name)],
       argument: ACQUIRE_PERMITS_PARAMS,
-      malformedMessage:
-        'invalid argument for sem.acquire: expected [owner, name, permits, wait_ms] and optionally a limit',
       result: permitCounts,
       description:
         'Acquires permits of a semaphore. Requests are served in order of arrival. If the permits are unavailable and `wait_ms` is 0, the command fails with `WOULD_BLOCK`. With a higher `wait_ms`, the leader responds with `pending` and sends the result later, or `LOCK_TIMEOUT` after `wait_ms`.',
@@ -114,7 +111,6 @@ export const SEMAPHORE_SERVICE = {
       since: 1,
       needs: ({ name }) => [writeAccess('sem', name)],
       argument: params(OWNER, NAME, PERMITS),
-      malformedMessage: 'invalid argument for sem.release: expected [owner, name, permits]',
       result: permitCounts,
       description: 'Releases permits of a semaphore that the owner holds.',
       text: ({ owner, name, permits }) => `sem ${name} release ${permits}${formatOwner(owner)}`,
@@ -123,7 +119,6 @@ export const SEMAPHORE_SERVICE = {
       since: 1,
       needs: ({ name }) => [readAccess('sem', name)],
       argument: params(NAME),
-      malformedMessage: 'invalid argument for sem.find: expected [name]',
       result: orNull(
         tuple(
           countField('limit'),

@@ -66,8 +66,6 @@ export interface Operation<A, R, F extends OperationKind = OperationKind, L = Ar
   readonly argument: L;
   /** True if any body is accepted, because the handler never reads it. */
   readonly ignoresArgument?: true;
-  /** The error message for a malformed argument; new operations need none. Replica comparison ignores its text. */
-  readonly malformedMessage?: string;
   readonly result: Field<R>;
   /** The log entry version that introduced the operation (node/docs/design/storage.md, "Formats"). */
   readonly since: number;
@@ -81,8 +79,10 @@ export interface Operation<A, R, F extends OperationKind = OperationKind, L = Ar
    * from the `since` of the argument's fields, so declare it only for a new value of a released field.
    */
   argumentSince?(argument: A): number;
-  /** The name of the operation that replaces this one. Nodes still serve this one for clients of earlier releases. */
+  /** The name of the operation that replaces this one. Nodes refuse requests for this one, but replay its entries. */
   readonly supersededBy?: string;
+  /** True if nodes accept requests for this operation although it is superseded. */
+  readonly isStillServed?: boolean;
   /** Returns the access that the caller must have. @throws if `body` is not a valid argument */
   needs(body: Buffer, name: string): readonly AccessRequirement[];
   /** What the command leaves active (a wait, a hold), which must end if the user loses permission. Default: none. */

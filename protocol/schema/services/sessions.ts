@@ -56,8 +56,6 @@ export const SESSION_SERVICE = {
       needs: ({ client }, marker) =>
         marker === CACHE_SESSION_MARKER && nodeOfCache(client) !== undefined ? OPERATE_ACCESS : NO_PERMISSION,
       argument: OPEN_SESSION_PARAMS,
-      malformedMessage:
-        'invalid argument for session.open: expected [client name, ttl_ms] or [client name, ttl_ms, host, pid]',
       result: session,
       description:
         'Opens a session: the lease under which a client sends commands and holds locks and messages. Result: the session ID. The client name must not be empty, and neither it nor the host name can contain control characters. Set `session` and `lane` to 0 in the envelope. The cache of a node identifies itself by setting `name` in the envelope to `cache`.',
@@ -69,7 +67,6 @@ export const SESSION_SERVICE = {
       since: 1,
       needs: ({ session }) => [{ session }],
       argument: params(param('session', identifier('session', u53), 'the ID of the session')),
-      malformedMessage: 'invalid argument for session.close: expected [session]',
       result: flag,
       description:
         "Ends a session, which need not be the sender's own. Result: false if the session had already ended.",
@@ -80,7 +77,6 @@ export const SESSION_SERVICE = {
       since: 1,
       needs: READ_ALL_ACCESS,
       argument: params(),
-      malformedMessage: 'invalid argument for session.list: expected []',
       result: list(
         tuple(session, named('client', client), named('ttl_ms', u53), named('opened', u53)),
         limits.session_rows_max.value,

@@ -5,6 +5,10 @@
 import { join } from 'node:path';
 import { buffer, text } from 'node:stream/consumers';
 import { expect } from 'chai';
+import type { ConcordError } from '../../../protocol/errors.js';
+import { isRetired, OPERATIONS, type OperationName } from '../../../protocol/schema/operations.js';
+import { RandomChoices } from '../../differential/random-choices.js';
+import { ValueGenerator } from '../../differential/value-generator.js';
 import { projectRoot } from '../../mutations/project-files.js';
 import { expectRejection } from '../../support/processes/local-cluster.js';
 import {
@@ -110,8 +114,7 @@ describe('the data directories of release 0.3.0', () => {
 });
 
 describe('the data directories of release 0.4.0', () => {
-  // The BullMQ backend needs all members to run release 0.5.0 or later.
-  testContentsOfRelease040(useArchivedCluster('ba19ee70', ['n1', 'n2', 'n3']));
+  testContentsOfRelease040(useArchivedCluster('ba19ee70'));
 });
 
 describe('the data directories of release 0.5.0', () => {
@@ -141,7 +144,21 @@ for (const { version, commit, testContents } of [
   { version: '0.9.0', commit: '0d57e965', testContents: testContentsOfRelease090 },
 ]) {
   describe(`the backup of release ${version}`, () => {
-    testContents(useRestoredCluster(commit));
+    const released = useRestoredCluster(commit);
+
+    it('serves every read before its first write', async () => {
+      const generator = new ValueGenerator(new RandomChoices(1));
+      const ordinary = { hints: [], boundaryChance: 0, unusualChance: 0, names: ['jobs'] };
+      const unknown: string[] = [];
+      for (const [name, operation] of Object.entries(OPERATIONS))
+        if (operation.kind === 'read' && !isRetired(operation))
+          await released.cluster
+            .read(name as OperationName, generator.generate(operation.argument, ordinary) as never)
+            .catch(({ code }: ConcordError) => code === 'UNKNOWN_COMMAND' && unknown.push(name));
+      expect(unknown).to.deep.equal([]);
+    });
+
+    testContents(released);
   });
 
   describe(`a backup that is recovered from a data directory of release ${version}`, () => {

@@ -15,6 +15,7 @@
  * - `log-quarantined.tar.gz`: Made like `store-quarantined.tar.gz`, but with 64 KiB log segments. The log no longer
  *   began at the first entry, so every node has also quarantined its log as `log.damaged-1`.
  */
+
 import { execFileSync } from 'node:child_process';
 import { mkdtempSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -32,6 +33,8 @@ import { restoreBackup } from '../../../node/startup/restore-backup.js';
 import { undoQuarantine } from '../../../node/startup/undo-quarantine.js';
 import { type Cluster, connect } from '../../../protocol/client/index.js';
 import { isUnknownCommand } from '../../../protocol/errors.js';
+import type { ResultOf } from '../../../protocol/schema/operations.js';
+import { fromPairs } from '../../../protocol/schema/primitives/named-values.js';
 import { findFreeAddresses } from '../../../tui/supervisor/ports.js';
 import { projectRoot } from '../../mutations/project-files.js';
 
@@ -147,7 +150,9 @@ describe('data on which release 0.2.0 could not start', () => {
     unpackFixture('listen');
     const cluster = await startNodes();
     await expectOrdinaryData(cluster, ['precious']);
-    const [last] = (await cluster.command('queue.listen', [null, 0, 0], { queue: 'jobs' })).value as [number];
+    const { last } = fromPairs(
+      (await cluster.read('queue.follow', [], { queue: 'jobs' })).value as ResultOf<'queue.follow'>,
+    );
     expect(last).to.equal(14_000);
   });
 

@@ -1,8 +1,10 @@
 /** Tests the memory use of a real node whose shards hold far more queue data than its `memory_budget`. */
+
 import { expect } from 'chai';
 import type { Cluster } from '../../../protocol/client/index.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
+import { fromPairs } from '../../../protocol/schema/primitives/named-values.js';
 import { heapFlags } from '../../../tui/supervisor/node-process.js';
 import { MIB } from '../../soak/measurements.js';
 import { PeakUsage } from '../../soak/peak-usage.js';
@@ -20,7 +22,7 @@ const HOUR_MS = 3_600_000;
 /** Stores 6 MB of results, 3,000 grouped messages and 3.6 MB of schedule bodies. */
 async function fillQueue(client: Cluster, queue: string): Promise<void> {
   const newMessages = (count: number) => new Array(count).fill([encode(0), 0, 4, '', 0]);
-  await client.command('queue.keep', [HOUR_MS], { queue });
+  await client.queue(queue).settings({ keep_ms: HOUR_MS });
   await client.command('queue.produce', [newMessages(100), 0], { queue });
   const { value } = await client.command('queue.consume', [100, 0, HOUR_MS, false], { queue });
   const deliveries = value as ResultOf<'queue.consume'>;
@@ -29,7 +31,7 @@ async function fillQueue(client: Cluster, queue: string): Promise<void> {
   );
   for (let i = 0; i < 3; i++) await client.command('queue.line', [`${i}`.repeat(200), newMessages(1000)], { queue });
   for (let i = 0; i < 4; i++)
-    await client.command('queue.schedule', [`s${i}`, SCHEDULE_BODY, 4, '', '', HOUR_MS, false], { queue });
+    await client.command('schedule.set', [[`s${i}`, SCHEDULE_BODY, 4, '', '', HOUR_MS, false], false, 0, 0], { queue });
 }
 
 describe('memory_budget', function () {
@@ -51,8 +53,8 @@ describe('memory_budget', function () {
     memory.clear();
     await cluster.start();
     for (const queue of QUEUE_NAMES) {
-      const { value } = await client.command('queue.listen', [0, 1000, 0], { queue });
-      expect((value as ResultOf<'queue.listen'>)[2][0]?.[3]).to.deep.equal(JOB_RESULT);
+      const { value } = await client.read('queue.follow', [['after', 0]], { queue });
+      expect(fromPairs(value as ResultOf<'queue.follow'>).events?.[0]?.[3]).to.deep.equal(JOB_RESULT);
     }
     expect(memory.max, `${memory}`).to.be.below(BUDGET_BYTES + MEMORY_OVERHEAD_BYTES);
   });

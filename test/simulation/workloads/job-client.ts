@@ -140,7 +140,7 @@ export class JobClient {
     const row = { table: 'redrive', key: this.#nextJournalKey() } as const;
     this.#env.write({ ...row, fields: { queue, requestedAt: this.#env.now() } });
     await this.#call({ description: `redrive ${queue}`, durationMax_ms: timeout_ms }, [], async () => {
-      return (await this.#client.command('queue.redrive', [0], { queue, timeout_ms })).value;
+      return (await this.#client.command('queue.redrive_page', [0, null], { queue, timeout_ms })).value;
     });
   }
 
@@ -151,7 +151,7 @@ export class JobClient {
       { description: `set ${queue} concurrency=${concurrency}`, durationMax_ms: TIMEOUT_MS_MAX },
       [],
       async () => {
-        const { value } = await this.#client.command('queue.set', [concurrency, null, null, null, null], options);
+        const { value } = await this.#client.command('queue.configure', [[['concurrency', concurrency]]], options);
         this.#env.write({ table: 'limit', key: queue, fields: { queue, concurrency, since: this.#env.now() } });
         return value;
       },

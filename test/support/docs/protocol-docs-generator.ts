@@ -39,8 +39,8 @@ const DESCRIBED_PAGES = ['messages', 'peer-messages', 'limits'] as const;
 
 const SUPERSEDED_INTRODUCTION = `## Superseded operations
 
-Nodes still serve these operations for clients of earlier releases. A new client needs one only as a fallback, if the
-cluster rejects its successor with \`UNKNOWN_COMMAND\` during a rolling upgrade.`;
+Nodes still serve these operations, but a new client should send their successors. It needs one as a fallback only if a
+node of the previous release rejects the successor with \`UNKNOWN_COMMAND\`.`;
 
 /**
  * An example message in the protocol documentation: its fields as an array in text notation, and its encoded bytes in
@@ -148,7 +148,7 @@ function renderOperationPage(
 ): string {
   const render = (operation: ListedOperation) => renderOperation(operation, toFileName(title), printed);
   const current = operations.filter(({ supersededBy }) => supersededBy === undefined);
-  const superseded = operations.filter((operation) => !current.includes(operation));
+  const superseded = operations.filter(({ isStillServed }) => isStillServed);
   return joinBlocks([
     'This page is generated from the service declarations. `npm run golden` updates it.',
     `# ${title}: operations`,

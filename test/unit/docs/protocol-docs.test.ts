@@ -71,7 +71,7 @@ describe('protocol/README.md and protocol/docs/reference.md', () => {
       operations.filter(([, { supersededBy }]) => supersededBy === undefined).map(([key]) => key),
     );
     expect(names(reference, /^### `(\w+\.\w+)` · \d.*\n\nSuperseded by `\w+\.\w+`/gm)).to.have.members(
-      operations.filter(([, { supersededBy }]) => supersededBy !== undefined).map(([key]) => key),
+      operations.filter(([, { isStillServed }]) => isStillServed).map(([key]) => key),
     );
     expect(names(readGeneratedSection(reference, 'limits'), /^\| `(\w+)`/gm)).to.deep.equal(
       Object.keys({ ...LIMITS, ...mergeDeclarations('limits') }),

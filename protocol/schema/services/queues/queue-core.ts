@@ -92,7 +92,6 @@ export const CORE_OPERATIONS = {
     ...WRITES_QUEUE,
     grows: true,
     argument: params(BODY),
-    malformedMessage: 'invalid argument for queue.enqueue: expected [body], with the body as bytes',
     result: u53,
     description:
       'Appends a message with priority 4 to a queue. Result: the message ID, which is higher than all earlier IDs in this queue.',
@@ -145,7 +144,6 @@ export const CORE_OPERATIONS = {
     since: 1,
     ...READS_QUEUE,
     argument: params(),
-    malformedMessage: 'invalid argument for queue.size: expected []',
     result: u53,
     description: 'Counts the messages of a queue that are ready for delivery. Result: the count.',
     text: (_, queue) => `${queuePrefix(queue)}queue.size`,
@@ -191,10 +189,8 @@ export const CORE_OPERATIONS = {
     since: 4,
     ...WRITES_QUEUE,
     argument: params(param('changes', SETTING_CHANGES, 'the settings to change')),
-    malformedMessage:
-      'invalid argument for queue.configure: expected [[[name, value]...]], with known settings and their types',
     result: NAMED_SETTINGS,
-    description: `Changes any settings of a queue atomically: if one value is rejected, none changes. It replaces \`queue.set\`, \`queue.keep\` and \`queue.rate\`. Argument: ${SETTINGS_HELP_TEXT} Result: all settings, as from \`queue.settings\`.`,
+    description: `Changes any settings of a queue atomically: if one value is rejected, none changes. Argument: ${SETTINGS_HELP_TEXT} Result: all settings, as from \`queue.settings\`.`,
     text: ({ changes }, queue) => formatSettings(Object.fromEntries(changes), queue),
   }),
   'queue.settings': read(184, {
@@ -248,7 +244,7 @@ export const CORE_OPERATIONS = {
     argument: params(MESSAGE_ID),
     result: messageState,
     description:
-      'Removes one message from a queue. Result: the state that the message had. Unlike `queue.remove`, it returns `blocked` for a message that was waiting for an earlier message of its message group.',
+      'Removes one message from a queue. Result: the state that the message had. The state is `blocked` for a message that was waiting for an earlier message of its message group.',
     text: ({ id }, queue) => `${queuePrefix(queue)}remove ${id}`,
   }),
 } as const;

@@ -78,9 +78,9 @@ export const DELIVERY_OPERATIONS = {
     lasting: ['wait'],
     since: 1,
     supersededBy: 'queue.take',
+    isStillServed: true,
     ...WRITES_QUEUE,
     argument: params(WAIT),
-    malformedMessage: 'invalid argument for queue.dequeue: expected [wait_ms]',
     result: orNull(TAKEN_MESSAGE),
     description:
       'Removes the first message of a queue and returns it. The message is gone even if the reply is lost, so prefer `queue.take`. Result: `[id, body]`, or nil if no message arrived in time. If the command has to wait, the leader responds with `pending` and sends the result later.',
@@ -93,7 +93,6 @@ export const DELIVERY_OPERATIONS = {
     since: 2,
     ...WRITES_QUEUE,
     argument: params(WAIT),
-    malformedMessage: 'invalid argument for queue.take: expected [wait_ms]',
     result: orNull(TAKEN_MESSAGE),
     description:
       'Returns the first message of a queue, and removes it only when the client confirms that it has received the result. Result: `[id, body]`, or nil if there is no message. If the client cancels the command or its session ends before it confirms, the message is requeued. Cancelling with `lane.void` returns `VOID`, even if a message was delivered.',

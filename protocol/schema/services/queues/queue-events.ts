@@ -64,8 +64,7 @@ export const EVENT_OPERATIONS = {
       next: (_, [last]) => ({ after: last }),
       isEmpty: ({ after }, [last]) => last === after,
     },
-    description:
-      "Returns the job events of a queue that follow a cursor. As a subscription, it sends each further event, and continues with the last event number of each result. Argument: nil starts at the current event number. Result: as from `queue.listen`, with six more kinds of events: `removed`, `purged`, `expired`, `redriven`, `released` and `replaced`, whose value is the ID of the replacing job. A `purged` or `redriven` event that has a value covers several jobs. The value is then a bitmap, in which bit `n % 8` of byte `n / 8` represents the job whose ID is the event's job ID plus n. Fails with `INVALID` if the queue has not reached the event number, or if it retains no events and none follow the cursor.",
+    description: 'Returns the job events of a queue that follow a cursor, without the lifecycle events.',
     text: (_, queue) => `${queuePrefix(queue)}listen`,
   }),
   'queue.follow': read(241, {
@@ -90,7 +89,7 @@ export const EVENT_OPERATIONS = {
         return !missed && !more && events.every((row) => STARTING_EVENTS.has(EVENT_ROW.toFields(row).event));
       },
     },
-    description: `Returns the events of a queue that follow a cursor, and as a subscription sends each further event. Argument: \`after\` defaults to the last event, or with \`job\` to the start of the retained events. Result: \`last\`: the cursor for the next read. \`missed\`: the number of events that were discarded before this read. \`more\`: further events exist. \`events\`: the events, whose \`id\` is 0 if they belong to no job. The events and values are those of \`queue.events\`, and the lifecycle events \`${JOB_EVENTS.slice(STATUS_EVENTS.length).join('`, `')}\`. The value of \`delayed\` is the delay in ms. A client must ignore events that it does not know. Fails as \`queue.events\` does.`,
+    description: `Returns the events of a queue that follow a cursor, and as a subscription sends each further event. Argument: \`after\` defaults to the last event, or with \`job\` to the start of the retained events. Result: \`last\`: the cursor for the next read. \`missed\`: the number of events that were discarded before this read. \`more\`: further events exist. \`events\`: the events, whose \`id\` is 0 if they belong to no job. The events are \`progress\` with its value, \`completed\` with the job result, \`failed\` and \`dead\` with the reason, \`removed\`, \`purged\`, \`expired\`, \`redriven\`, \`released\` and \`replaced\`, whose value is the ID of the replacing job. A \`purged\` or \`redriven\` event that has a value covers several jobs. The value is then a bitmap, in which bit \`n % 8\` of byte \`n / 8\` represents the job whose ID is the event's job ID plus n. The lifecycle events are \`${JOB_EVENTS.slice(STATUS_EVENTS.length).join('`, `')}\`. The value of \`delayed\` is the delay in ms. A client must ignore events that it does not know. Fails with \`INVALID\` if the queue has not reached the event number, or if it retains no events and none follow the cursor.`,
     text: (_, queue) => `${queuePrefix(queue)}events`,
   }),
   'queue.emit': command(242, {

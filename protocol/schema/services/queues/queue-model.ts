@@ -43,7 +43,7 @@ export const QUEUE_LIMIT_DECLARATIONS = {
   ),
   moves_per_command_max: limit(
     10_000,
-    'Messages that one `queue.redrive` or `queue.purge` changes, unless the work budget of its log entry ends first.',
+    'Messages that one `queue.redrive_page` or `queue.clear` changes, unless the work budget of its log entry ends first.',
   ),
   dedup_bytes_max: limit(
     64 << 20,

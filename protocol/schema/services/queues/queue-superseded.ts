@@ -1,4 +1,4 @@
-/** Declares the operations that newer ones have replaced. Nodes serve them for clients of earlier releases. */
+/** Declares the operations that newer ones have replaced. The logs of earlier releases contain them. */
 
 import {
   between,
@@ -127,6 +127,7 @@ export const SUPERSEDED_OPERATIONS = {
   'queue.look': read(30, {
     since: 2,
     supersededBy: 'queue.peek',
+    isStillServed: true,
     ...READS_QUEUE,
     argument: peekParams(legacyStateOrAll),
     result: list(tuple(id, legacyState, body, u32, u32, u53, reason, u32), batchLimit.value),

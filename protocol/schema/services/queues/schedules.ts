@@ -40,7 +40,7 @@ export const SCHEDULE_SERVICE = {
       ...WRITES_QUEUE,
       grows: true,
       argument: params(
-        param('schedule', SCHEDULE, 'the argument of `queue.schedule`'),
+        param('schedule', SCHEDULE, 'the name, the message and the timing of the schedule'),
         param(
           'skips_overlap',
           flag,
@@ -51,7 +51,7 @@ export const SCHEDULE_SERVICE = {
       ),
       result: flag,
       description:
-        'Creates or updates a schedule of a queue, as `queue.schedule` does, with further options. Result: true. An interval schedule with `start_at` runs at that time plus multiples of its interval. Fails with `INVALID` if `end_at` is before `start_at`. `queue.schedule` resets these options.',
+        'Creates or updates a schedule, which adds a message to a queue at recurring times. Result: true. An interval schedule with `start_at` runs at that time plus multiples of its interval. Fails with `INVALID` if `end_at` is before `start_at`.',
       text: ({ schedule, skips_overlap, start_at, end_at }, queue) =>
         `${basicCommand.explain(schedule, queue, 0)}${skips_overlap ? ' --overlap skip' : ''}${formatTimeFlag('start', start_at)}${formatTimeFlag('end', end_at)}`,
     }),
@@ -69,7 +69,7 @@ export const SCHEDULE_SERVICE = {
       argument: basicListing.argument,
       result: list(LISTED_SCHEDULE, QUEUE_SERVICE.limits.messages_per_command_max.value),
       description:
-        'Lists the schedules of a queue as `queue.schedules` does, with further values. Result: one row per schedule. The state is `pending` before `start_at`, `ended` if no further run will happen, and otherwise `active`. The last two values are 0 unless the schedule skips overlapping runs. A page can be short, so continue until a page is empty.',
+        'Lists the schedules of a queue in name order, one page at a time. Result: one row per schedule, whose first seven values are the `schedule` of `schedule.set`. The ninth is the reason why the schedule cannot run or may run at unintended times, or is empty. The state is `pending` before `start_at`, `ended` if no further run will happen, and otherwise `active`. The last two values are 0 unless the schedule skips overlapping runs. A page can be short, so continue until a page is empty.',
       text: (_, queue) => `${queuePrefix(queue)}schedules`,
     }),
   },

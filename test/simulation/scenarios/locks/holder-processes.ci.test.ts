@@ -44,5 +44,4 @@ describe("the processes of a lock's holders", () => {
     const a = await hold('a');
     expect(await listHolders(a.read.bind(a))).to.deep.equal([['api', `?[2J${'h'.repeat(60)}`, 1]]);
   });
-
 });

@@ -5,7 +5,7 @@ import { ROWS_VERSION } from '../../../../node/engine/tables/row-store.js';
 import { NEWEST_ENTRY_VERSION } from '../../../../node/raft/entry-batch.js';
 import { GroupMachine } from '../../../../node/state-machine/group-machine.js';
 import type { ConcordError } from '../../../../protocol/errors.js';
-import { OPERATIONS, type OperationName } from '../../../../protocol/schema/operations.js';
+import { isRetired, OPERATIONS, type OperationName } from '../../../../protocol/schema/operations.js';
 import { getOrInsert } from '../../../../protocol/util/maps.js';
 import { RandomChoices } from '../../../differential/random-choices.js';
 import { ValueGenerator } from '../../../differential/value-generator.js';
@@ -16,7 +16,7 @@ import { SimulatedCluster } from '../../cluster/cluster.js';
 import { Operator } from '../../cluster/operator.js';
 import { makeLeader, membersOf, STEP_TIMEOUT_MS } from '../scenario-helpers.js';
 
-const READS = Object.entries(OPERATIONS).filter(([, { kind }]) => kind === 'read');
+const READS = Object.entries(OPERATIONS).filter(([, operation]) => operation.kind === 'read' && !isRetired(operation));
 const ORDINARY_VALUES = { hints: [], boundaryChance: 0, unusualChance: 0, names: ['jobs'] };
 /** Far less than the disk reserve, but enough for a node to start. */
 const NEARLY_FULL_BYTES = 4096;

@@ -1,6 +1,6 @@
 /** Tests that no operation that is declared as lasting or as a subscription leaves its caller waiting silently. */
 import { expect } from 'chai';
-import { OPERATIONS, type OperationName } from '../../../../protocol/schema/operations.js';
+import { isRetired, OPERATIONS, type OperationName } from '../../../../protocol/schema/operations.js';
 import { CACHE_SESSION_TTL_MS } from '../../../../protocol/schema/services/cache.js';
 import { casesOf } from './long-running-cases.js';
 import {
@@ -14,8 +14,7 @@ import {
 
 const LONG_RUNNING_OPERATIONS = Object.entries(OPERATIONS)
   .filter(([, { lasting, subscription }]) => lasting !== undefined || subscription !== undefined)
-  // The library sends this subscription only to older nodes, from the code that the cases of `queue.follow` run.
-  .filter(([name]) => name !== 'queue.events')
+  .filter(([, operation]) => !isRetired(operation))
   // The case of `line.bind` opens this subscription.
   .filter(([name]) => name !== 'line.unbound')
   .map(([name]) => name as OperationName);

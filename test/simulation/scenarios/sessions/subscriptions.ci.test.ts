@@ -139,7 +139,7 @@ describe('subscriptions', () => {
       const raw = await connectRaw();
       blockBetween('n1', 'n2', 'n3');
       raw.send(openMessage(1, 'queue.result', [1, false]));
-      raw.send(openMessage(2, 'queue.events', [0]));
+      raw.send(openMessage(2, 'queue.follow', [['after', 0]]));
       raw.send(openMessage(3, 'queue.result', [2, false]));
       const responses = () => raw.received.filter(({ kind }) => kind !== 'leaders');
       await waitUntil(() => responses().length === 3);
@@ -182,7 +182,7 @@ describe('subscriptions', () => {
     it('continue after the output has drained, if a backlog exceeds the send limit', async () => {
       await completeJobs(20, Buffer.alloc(60_000));
       const raw = await connectRaw();
-      raw.send(openMessage(1, 'queue.events', [0]));
+      raw.send(openMessage(1, 'queue.follow', [['after', 0]]));
       await waitUntil(() => raw.received.filter(({ kind }) => kind === 'subscription_page').length === 3);
     });
 
@@ -190,24 +190,34 @@ describe('subscriptions', () => {
       await completeJobs(1);
       const raw = await connectRaw();
       const name = cluster.machine('n1').identity()?.cluster ?? '';
-      expect(await raw.request(openMessage(1, 'queue.events', [0], name))).to.include({ kind: 'subscription_page' });
-      expect(await raw.request(openMessage(2, 'queue.events', [0], `${name}0`))).to.include({ code: 'WRONG_CLUSTER' });
-      expect(await raw.request(openMessage(3, 'queue.events', [2], name))).to.include({ kind: 'reply', ok: false });
+      expect(await raw.request(openMessage(1, 'queue.follow', [['after', 0]], name))).to.include({
+        kind: 'subscription_page',
+      });
+      expect(await raw.request(openMessage(2, 'queue.follow', [['after', 0]], `${name}0`))).to.include({
+        code: 'WRONG_CLUSTER',
+      });
+      expect(await raw.request(openMessage(3, 'queue.follow', [['after', 2]], name))).to.include({
+        kind: 'reply',
+        ok: false,
+      });
     });
 
     it('are rejected by a follower, for other operations, and with a malformed argument', async () => {
       const [raw, follower] = [await connectRaw(), await connectRaw('n2')];
-      expect(await follower.request(openMessage(1, 'queue.events', [0]))).to.include({ code: 'NOT_LEADER' });
+      expect(await follower.request(openMessage(1, 'queue.follow', [['after', 0]]))).to.include({ code: 'NOT_LEADER' });
+      expect(await raw.request(openMessage(4, 'queue.events', [0]))).to.include({ code: 'UNKNOWN_COMMAND' });
       expect(await raw.request(openMessage(1, 'queue.size', []))).to.include({ code: 'INVALID' });
-      expect(await raw.request(openMessage(2, 'queue.events', ['x']))).to.include({ code: 'INVALID' });
-      expect(await raw.request({ ...openMessage(3, 'queue.events', [0]), group: 'c' })).to.include({ code: 'INVALID' });
+      expect(await raw.request(openMessage(2, 'queue.follow', [['after', 'x']]))).to.include({ code: 'INVALID' });
+      expect(await raw.request({ ...openMessage(3, 'queue.follow', [['after', 0]]), group: 'c' })).to.include({
+        code: 'INVALID',
+      });
       expect(openCount()).to.equal(0);
     });
 
     it('are limited per connection, and removed when the connection closes', async () => {
       const raw = await connectRaw();
       for (const id of range(LIMITS.subscriptions_max)) raw.send(openMessage(id, 'queue.result', [id, false]));
-      expect(await raw.request(openMessage(0, 'queue.events', [0]))).to.include({ code: 'WAIT_LIMIT' });
+      expect(await raw.request(openMessage(0, 'queue.follow', [['after', 0]]))).to.include({ code: 'WAIT_LIMIT' });
       expect(openCount()).to.equal(LIMITS.subscriptions_max);
       cluster.network.reset('raw client of n1', 'n1');
       await waitUntil(() => openCount() === 0);
@@ -262,7 +272,7 @@ describe('subscriptions', () => {
     it(`end when the leader's replica ${cause}`, async () => {
       await start({ injectsBugs: true });
       const raw = await connectRaw();
-      await raw.request(openMessage(1, 'queue.events', [null]));
+      await raw.request(openMessage(1, 'queue.follow', []));
       disrupt(cluster.replica('n1', 's0') as Replica);
       await waitUntil(() => raw.received.some(({ kind }) => kind === 'failure'));
       expect(openCount()).to.equal(0);

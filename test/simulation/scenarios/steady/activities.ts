@@ -244,7 +244,7 @@ const QUEUES: Record<string, Activity> = {
     const { id, deliveries } = await take(queue);
     await client.command('queue.extend', [id, deliveries, 1000, true], { queue: name });
     await queue.cancel(await take(queue));
-    await client.command('queue.listen', [await queue.emit(1), 1, 100], { queue: name });
+    await queue.emit(1);
     await (await take(queue)).throttle({ pause_ms: 1000 });
     await queue.pause({ group: name, for_ms: 60_000 });
     await queue.produceMany([1, 2], { group: name });

@@ -83,8 +83,7 @@ const createMessageCase = (wait: WaitCase['wait']): WaitCase => ({
 });
 
 const createEventCase = (wait: WaitCase['wait']): WaitCase => ({
-  block: ({ otherClient, resourceName }) =>
-    otherClient.command('queue.keep', [LONG_WAIT_MS], queueOptions(resourceName)),
+  block: ({ otherClient, resourceName }) => otherClient.queue(resourceName).settings({ keep_ms: LONG_WAIT_MS }),
   wait,
   async unblock(context) {
     await enqueue(context);
@@ -93,11 +92,9 @@ const createEventCase = (wait: WaitCase['wait']): WaitCase => ({
 });
 
 const requestLoadLease = async (client: Cluster, key: string) =>
-  (await client.command('line.lease', [LONG_WAIT_MS], keyOptions(key))).value as ResultOf<'line.lease'>;
-const requestOneLoad = (client: Cluster, key: string) =>
-  client.command('line.load', [LONG_WAIT_MS, true], keyOptions(key));
+  (await client.command('line.load', [LONG_WAIT_MS, true], keyOptions(key))).value as ResultOf<'line.load'>;
 const isLoadLeaseFree = ({ otherClient, resourceName }: PermissionCaseContext) =>
-  succeeds(otherClient.command('line.lease', [1], { key: resourceName, timeout_ms: 100 }));
+  succeeds(otherClient.command('line.load', [1, true], { key: resourceName, timeout_ms: 100 }));
 
 /** Builds a case in which the other user holds the cache line and ignores the recall until `unblock`. */
 const createCacheLineCase = (wait: WaitCase['wait'], mode: number = TAKE_MODE.X): WaitCase => ({
@@ -165,9 +162,6 @@ export const WAIT_CASES: Partial<Record<OperationName, WaitCase>> = {
   'queue.work': createMessageCase(({ userClient, resourceName }) =>
     userClient.command('queue.work', [[], 1, LONG_WAIT_MS, 0, false], queueOptions(resourceName)),
   ),
-  'queue.listen': createEventCase(({ userClient, resourceName }) =>
-    userClient.command('queue.listen', [0, 10, LONG_WAIT_MS], queueOptions(resourceName)),
-  ),
   'lock.acquire': {
     block: ({ otherClient, resourceName }) => acquire(otherClient, resourceName, X),
     wait: ({ userClient, resourceName }) => acquire(userClient, resourceName, X, LONG_WAIT_MS),
@@ -227,15 +221,9 @@ export const WAIT_CASES: Partial<Record<OperationName, WaitCase>> = {
   'line.bind': createCacheLineCase(({ userClient, resourceName }) =>
     userClient.command('line.bind', [encode(1), 0, null], keyOptions(resourceName)),
   ),
-  'line.lease': {
-    block: ({ otherClient, resourceName }) => requestLoadLease(otherClient, resourceName),
-    wait: ({ userClient, resourceName }) => requestLoadLease(userClient, resourceName),
-    unblock: ({ otherClient, resourceName }) => otherClient.cache().delete(resourceName),
-    isStillAvailable: isLoadLeaseFree,
-  },
   'line.load': {
     block: ({ otherClient, resourceName }) => requestLoadLease(otherClient, resourceName),
-    wait: ({ userClient, resourceName }) => requestOneLoad(userClient, resourceName),
+    wait: ({ userClient, resourceName }) => requestLoadLease(userClient, resourceName),
     unblock: ({ otherClient, resourceName }) => otherClient.cache().delete(resourceName),
     isStillAvailable: isLoadLeaseFree,
   },
@@ -317,12 +305,8 @@ export const HOLD_CASES: Partial<Record<OperationName, HoldCase>> = {
     hold: ({ userClient, resourceName }) => userClient.cache().set(resourceName, 1, { ephemeral: true }),
     isFree: async ({ otherClient, resourceName }) => (await otherClient.cache().ttl(resourceName)) === undefined,
   },
-  'line.lease': {
-    hold: ({ userClient, resourceName }) => requestLoadLease(userClient, resourceName),
-    isFree: isLoadLeaseFree,
-  },
   'line.load': {
-    hold: ({ userClient, resourceName }) => requestOneLoad(userClient, resourceName),
+    hold: ({ userClient, resourceName }) => requestLoadLease(userClient, resourceName),
     isFree: isLoadLeaseFree,
   },
   'watch.open': {

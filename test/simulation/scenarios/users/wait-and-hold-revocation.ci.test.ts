@@ -5,7 +5,7 @@
 import { expect } from 'chai';
 import type { Cluster, NodeEvent, Task } from '../../../../protocol/client/types.js';
 import type { ConcordError } from '../../../../protocol/errors.js';
-import { OPERATIONS } from '../../../../protocol/schema/operations.js';
+import { isRetired, OPERATIONS } from '../../../../protocol/schema/operations.js';
 import { RESOURCE_KINDS } from '../../../../protocol/schema/primitives/permissions.js';
 import { CACHE_SESSION_TTL_MS } from '../../../../protocol/schema/services/cache.js';
 import type { LastingEffect } from '../../../../protocol/schema/services/service.js';
@@ -137,7 +137,7 @@ const FORBIDDEN_OUTCOME = { afterOneSecond: 'FORBIDDEN', finally: 'FORBIDDEN', i
 
 const operationsDeclaring = (kind: LastingEffect) =>
   Object.entries(OPERATIONS)
-    .filter(([, { lasting }]) => lasting?.includes(kind))
+    .filter(([, operation]) => operation.lasting?.includes(kind) && !isRetired(operation))
     .map(([name]) => name);
 
 describe('blocking operations and operations that hold a resource', () => {

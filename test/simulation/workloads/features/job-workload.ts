@@ -158,10 +158,10 @@ export class JobFeatureWorkload implements ClientWorkload {
   #changeRate(client: Cluster): Promise<unknown> {
     const [{ name }] = this.#queues;
     const rate = this.#context.dice.pick(RATE_LIMITS);
-    const usesOldCommand = this.#context.dice.fraction() < 0.5;
+    const keepsMaxDeliver = this.#context.dice.fraction() < 0.5;
     return this.#context.call<unknown>(client, `set the rate of ${name} to ${rate}`, (options) =>
-      usesOldCommand
-        ? client.command('queue.rate', [rate], { ...options, queue: name })
+      keepsMaxDeliver
+        ? client.queue(name).settings({ rate }, options)
         : client.queue(name).settings({ rate, max_deliver: 0 }, options),
     );
   }

@@ -38,7 +38,7 @@ export class RetryWorkload implements ClientWorkload {
     const roll = context.dice.fraction();
     if (roll < 0.03)
       return context.call(client, 'redrive', (options) =>
-        client.command('queue.redrive', [0], { ...options, queue: QUEUE_NAME }),
+        client.command('queue.redrive_page', [0, null], { ...options, queue: QUEUE_NAME }),
       );
     return roll < 0.15 ? this.probe(client) : this.#consume(client);
   }

@@ -72,7 +72,7 @@ export class ScheduleWorkload implements ClientWorkload {
     if (roll < 0.1) return this.#schedule(client, queue, this.#timingByQueue.get(queue) ?? this.#drawTiming(true));
     if (roll < 0.2)
       return context.call(client, `schedules of ${queue}`, (options) =>
-        client.read('queue.schedules', ['', 10], { ...options, queue }),
+        client.read('schedule.list', ['', 10], { ...options, queue }),
       );
     if (roll < 0.35) return this.#produce(client);
     if (roll < 0.6) return this.#consume(client);
@@ -126,7 +126,6 @@ export class ScheduleWorkload implements ClientWorkload {
         if (queue === MANY_SCHEDULES_QUEUE) return;
         check.checkEntry(size - before, at, machine.rules.version >= RULES_V4, isPostponed);
         for (const { operation, name, argument } of commands) {
-          if (name === queue && operation === 'queue.schedule') check.setTiming(parseTiming(argument), at);
           if (name === queue && operation === 'schedule.set') check.setTiming(parseTiming(argument[0]), at);
           if (name === queue && operation === 'queue.unschedule') check.setTiming(undefined, at);
         }

@@ -84,7 +84,7 @@ export class LoadWorkload {
       if (context.groupOf(key) === group && !this.#wasRestored(group, key, load))
         throw new InvariantViolation(`Loads: ${description}`);
     for (const { operation, result } of commands) {
-      if (operation === 'line.lease' || operation === 'line.load') context.recordCoverage(`lease verdict ${result[0]}`);
+      if (operation === 'line.load') context.recordCoverage(`lease verdict ${result[0]}`);
       if (operation === 'line.fill') context.recordCoverage(result[0] > 0 ? 'stored load' : 'voided load');
     }
   }

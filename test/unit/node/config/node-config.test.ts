@@ -100,7 +100,6 @@ describe('node configuration', () => {
       shards: 4,
       zone: '',
       replicas: 3,
-      copies: 3,
       bootstrap: true,
       rejoin: false,
       from: '',
@@ -216,7 +215,6 @@ describe('node configuration', () => {
       cluster: 'CONCORD_NODE_CLUSTER',
       faults: 'CONCORD_NODE_FAULTS',
       election_ms: '--election-ms',
-      copies: 'default',
     });
   });
 

@@ -33,18 +33,9 @@ describe('operation validation', () => {
     expect(formatOutcome(send('line.read', [], ''))).to.match(/^INVALID: a key must have 1 to 255 characters/);
   });
 
-  it("rejects a malformed argument with the message from the operation's declaration", () => {
-    expect(formatOutcome(send('queue.enqueue', [1]))).to.equal(
-      'INVALID: invalid argument for queue.enqueue: expected [body], with the body as bytes',
-    );
-    expect(formatOutcome(send('queue.take', []))).to.equal(
-      'INVALID: invalid argument for queue.take: expected [wait_ms]',
-    );
+  it("rejects a malformed argument with the operation's name", () => {
     expect(formatOutcome(send('queue.produce', []))).to.equal(
       'INVALID: invalid request: queue.produce has other arguments than those sent; see protocol/docs/reference.md',
-    );
-    expect(formatOutcome(send('line.take', [4, 0], 'k'))).to.equal(
-      'INVALID: invalid argument for line.take: expected [mode, backup], with a mode of 1 to 3',
     );
   });
 });

@@ -156,7 +156,7 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
       await consume();
       await ack(1, 2);
       await cluster.result(client.command('queue.reject', [1, 3, '']));
-      await cluster.result(client.command('queue.redrive', [0]));
+      await cluster.result(client.command('queue.redrive_page', [0, null]));
       await consume(await cluster.result(cluster.client('b', { ttl_ms: 1000 })));
       cluster.killClient('b');
       await cluster.advance(3000);

@@ -100,13 +100,18 @@ describe('command submission', () => {
     const session = fixture.openSession('n2');
     fixture.advance(200);
     const schedule = (lane: number, priority: number, cron: string) =>
-      send(session, lane, 'queue.schedule', ['a', MESSAGE_BODY, priority, cron, '', cron === '' ? 1000 : 0, false]);
+      send(session, lane, 'schedule.set', [
+        ['a', MESSAGE_BODY, priority, cron, '', cron === '' ? 1000 : 0, false],
+        false,
+        0,
+        0,
+      ]);
     const sent = [enqueue(session, 1), schedule(2, 10, ''), schedule(3, 4, '0 0 30 2 *'), enqueue(session, 4)];
     const retries = [schedule(2, 10, ''), schedule(1, 10, '')];
     fixture.advance(200);
     expect(sent.map(responseTo)).to.deep.equal([1, 'INVALID', 'INVALID', 2]);
     expect(retries.map(responseTo), 'a command that has run keeps its response').to.deep.equal(['INVALID', 1]);
-    const schedules = OPERATIONS['queue.schedules'].number;
+    const schedules = OPERATIONS['schedule.list'].number;
     expect(responseOf(fixture.replica('n1', 's0').machine.read(schedules, encode(['', 10])))).to.deep.equal([]);
   });
 

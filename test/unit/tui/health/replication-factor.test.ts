@@ -31,9 +31,9 @@ describe('the settings `replicas` and `zone`', () => {
   const configWith = (...flags: string[]) =>
     readConfig(['--id', 'n1', '--listen', '127.0.0.1:1', '--data', 'd', '--peers', 'n1=127.0.0.1:1', ...flags], '1');
 
-  it('accepts `copies` as the old name of `replicas`, unless their values differ', () => {
-    for (const flag of ['--replicas', '--copies']) expect(configWith(flag, '5')).to.include({ replicas: 5, copies: 5 });
-    expect(() => configWith('--replicas', '3', '--copies', '5')).to.throw('newer name replicas');
+  it('accepts `replicas`, but not its former name `copies`', () => {
+    expect(configWith('--replicas', '5')).to.include({ replicas: 5 });
+    expect(() => configWith('--copies', '5')).to.throw('copies');
   });
 
   it('rejects a zone name that the cluster map would reject', () => {
