@@ -37,7 +37,7 @@ export function absentMemberProblem(status: ClusterStatus, member: MemberStatus,
   const [first] = reports;
   const mayBePartitioned = condition === 'down' && member.hasProcess !== false && first && first.cause !== 'refused';
   const removalNote = isLeaving(status, id) ? ', and is being removed' : '';
-  const state = `${condition}${mayBePartitioned ? ' or partitioned' : ''}${mtuNote(first)}`;
+  const state = `${condition}${mayBePartitioned ? ' or partitioned' : ''}${causeNote(first)}`;
   return {
     description: `${id} is ${state}${reason === '' ? '' : `: ${reason}`}${removalNote}`,
     remedy: member.advice ?? absentMemberAdvice(member, first, hasQuorum),
@@ -45,8 +45,9 @@ export function absentMemberProblem(status: ClusterStatus, member: MemberStatus,
   };
 }
 
-/** `health` prints no causes, but small probes such as `ping` would contradict its finding. */
-function mtuNote(report: LinkFailure | undefined): string {
+/** `health` prints no causes, but a member that answers probes such as `ping` would contradict its finding. */
+function causeNote(report: LinkFailure | undefined): string {
+  if (report?.cause === 'rejected') return ` (rejected: ${report.message})`;
   return report?.cause === 'mtu' ? ' (large packets are lost: check the MTU)' : '';
 }
 
@@ -93,7 +94,7 @@ export function linkProblems(status: ClusterStatus, { id, state }: MemberStatus)
     .map((other) => {
       const report = failureReportsFor(status, other.id).find(({ reporter }) => reporter === id);
       return {
-        description: `${id} has no connection to ${other.id}${mtuNote(report)}`,
+        description: `${id} has no connection to ${other.id}${causeNote(report)}`,
         remedy: linkAdvice(other.id, report),
         ...(report && { linkFailureCause: describeLinkFailures([report]) }),
       };
@@ -116,7 +117,7 @@ function linkAdvice(id: string, report: LinkFailure | undefined): Text {
     case 'mtu':
       return `correct the MTU of the network at ${report.address}, or allow ICMP "fragmentation needed" there: the nodes reconnect by themselves`;
     case 'rejected':
-      return `one node rejects the other: ${report.message}`;
+      return 'one node rejects the other: the logs of both give the reason';
     default:
       return advice`allow TCP between the two nodes in both directions, at the addresses that ${suggest('nodes')} shows`;
   }
