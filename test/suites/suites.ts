@@ -8,19 +8,8 @@ import { isInstalled } from '../support/processes/reverse-proxy.js';
 import { CAN_MOUNT_SMALL_DISK } from '../support/processes/small-disk.js';
 import type { Requirement, Suite } from './runner.js';
 
-/** Both builds of 0.1.0, and then 0.2.0 to 0.9.0. */
-const RELEASED_COMMITS = [
-  'b0681a1',
-  'bb9b011',
-  '1c86feaa',
-  '9ab543ee',
-  'ba19ee70',
-  '5c185bb0',
-  '49d5bfd0',
-  'dd4cb750',
-  '7f0f4a0f',
-  '0d57e965',
-];
+/** Release 0.9.0, from which a cluster can be upgraded, and 0.8.0, which is refused. */
+const UPGRADE_COMMITS = ['0d57e965', '7f0f4a0f'];
 
 const DAY_MS = 86_400_000;
 const SEEDS_PER_DAY = 100_000;
@@ -40,7 +29,7 @@ const requests = requirement("Python's requests", () => canRun('python3', '-c', 
 const linux = requirement('Linux', () => process.platform === 'linux');
 const root = requirement('root', () => process.getuid?.() === 0);
 const registry = requirement('the npm registry', () => canRun('npm', 'view', 'npm', 'version', '--fetch-retries=0'));
-const history = requirement('the Git history', () => canRun('git', 'show', '--no-patch', ...RELEASED_COMMITS));
+const history = requirement('the Git history', () => canRun('git', 'show', '--no-patch', ...UPGRADE_COMMITS));
 const machines = requirement(MACHINE_REQUIREMENTS, canSimulateMachines);
 const systemProgram = (name: string) =>
   requirement(name, () => canRun('sh', '-c', `PATH=$PATH:/usr/sbin:/sbin; ${name} -V`));
@@ -108,9 +97,9 @@ export const SUITES: readonly Suite[] = [
   {
     name: 'upgrade',
     command: 'node dist/test/upgrade/main.js',
-    args: RELEASED_COMMITS,
+    args: UPGRADE_COMMITS,
     needs: [registry, history],
-    minutes: 60,
+    minutes: 20,
   },
   { name: 'machines', command: 'node dist/test/machines/main.js', needs: [machines], minutes: 60 },
   {

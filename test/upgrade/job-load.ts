@@ -1,6 +1,6 @@
-/** A load of message groups, job results, a rate limit and schedules: the queue features that release 0.2.0 added. */
+/** A load of message groups, job results, a rate limit and schedules. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Cluster, Queue } from '../../protocol/client/index.js';
+import type { Cluster } from '../../protocol/client/index.js';
 import type { CallTimer } from './call-timer.js';
 import { ScheduleLoad } from './schedule-load.js';
 
@@ -37,11 +37,6 @@ export class JobLoad {
   readonly #progressByGroup = new Map<string, { produced: number; readonly delivered: number[] }>();
   readonly #expectedResultById = new Map<number, string>();
   readonly #rateLimitedJobs = { produced: new Set<string>(), delivered: [] as string[] };
-
-  /** True if the client's release supports message groups, job results, rate limits and schedules. */
-  static isSupportedBy(client: Cluster): boolean {
-    return ('schedule' satisfies keyof Queue) in client.queue();
-  }
 
   /** `admin` configures the queues and checks the outcome. Each of the `clients` produces and processes jobs. */
   constructor(admin: Cluster, clients: readonly Cluster[], timer: CallTimer) {

@@ -26,11 +26,10 @@ interface Scenario {
   readonly isDiskSmall?: boolean;
 }
 
-/** `main` is the node program of the earlier release. A follower discards its state only if `allowsDiscard`. */
-export async function checkLaggingFollowers(main: string, allowsDiscard: boolean): Promise<void> {
+/** `main` is the node program of the earlier release. */
+export async function checkLaggingFollowers(main: string): Promise<void> {
   await runScenario({ description: 'an upgraded follower of an earlier leader', leaders: { main }, follower: {} });
   await runScenario({ description: 'an earlier follower of an upgraded leader', leaders: {}, follower: { main } });
-  if (!allowsDiscard) return;
   if (!CAN_MOUNT_SMALL_DISK) return print('  not checked: a follower on a small disk, which needs mount namespaces');
   const disk = await SmallDisk.mount(SMALL_DISK_BYTES);
   await runScenario({

@@ -1,9 +1,10 @@
 /**
- * Tests a rolling upgrade of three nodes from an earlier release to this one, under load and with one rollback.
- * Then tests snapshots between the two releases.
- * Each argument is a commit, which is built first, or a directory with a built release.
+ * Tests a rolling upgrade of three nodes from the previous release to this one, under load and with one rollback. Then
+ * tests snapshots between the two releases, and that the release before the previous one is refused.
+ * The arguments are the previous release and, optionally, the refused one. Each is a commit, which is built first, or a
+ * directory with a built release.
  */
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -20,6 +21,7 @@ import { CallTimer } from './call-timer.js';
 import { JobLoad } from './job-load.js';
 import { checkLaggingFollowers } from './lagging-follower.js';
 import { checkMixedBackends } from './mixed-backends.js';
+import { checkRefusedRelease } from './refused-release.js';
 
 const NODE_IDS = ['n1', 'n2', 'n3'];
 /** How long to wait for a restarted node to be ready. It is generous, to tolerate a busy machine. */
@@ -32,28 +34,10 @@ const UPGRADE_STEP_MS = 2000;
  * Matches the error with which an older release rejects newer log entries or checkpoint rows, whichever it reads first.
  */
 const NEWER_FORMAT_ERROR = /run a newer version of Concord|rows (are )?of version \d+, .* or a newer one/;
-/** The oldest release that can read everything that this test stores. It must be raised when a format changes. */
-const OLDEST_RELEASE_WITH_SAME_FORMATS = '0.10.0';
-
-/** The oldest release next to which a follower discards its state to make space for a snapshot. */
-const OLDEST_RELEASE_FOR_DISCARDS = '0.4.0';
-/** The oldest release whose clients and nodes share keys with those of this release in the test. */
-const OLDEST_RELEASE_FOR_CACHE_LOAD = '0.7.0';
-/** The oldest release that the test runs with TLS and a restricted user. */
-const OLDEST_RELEASE_WITH_TLS = '0.9.0';
-
-function isAtLeast(release: string, oldest: string): boolean {
-  const { version } = JSON.parse(readFileSync(join(release, 'package.json'), 'utf8')) as { version: string };
-  return version.localeCompare(oldest, 'en', { numeric: true }) >= 0;
-}
 
 async function testUpgradeFrom(release: string): Promise<void> {
   const main = join(release, 'dist/node/main.js');
-  await using cluster = await TestCluster.make({
-    secured: isAtLeast(release, OLDEST_RELEASE_WITH_TLS),
-    election_ms: null,
-    shards: 8,
-  });
+  await using cluster = await TestCluster.make({ secured: true, election_ms: null, shards: 8 });
   await Promise.all(NODE_IDS.map((id) => cluster.node(id).start({ main })));
   const { connect } = (await import(
     pathToFileURL(join(release, 'dist/protocol/client/index.js')).href
@@ -68,11 +52,9 @@ async function testUpgradeFrom(release: string): Promise<void> {
   const newClient = await cluster.client({ clientId: 'current-client' });
   const timer = new CallTimer();
   const basicLoad = new BasicLoad([oldClient, newClient], timer);
-  const jobs = JobLoad.isSupportedBy(oldClient) ? new JobLoad(oldClient, [oldClient, newClient], timer) : null;
-  const cacheLoad = isAtLeast(release, OLDEST_RELEASE_FOR_CACHE_LOAD)
-    ? new CacheLoad(oldClient, newClient, timer)
-    : null;
-  await jobs?.start();
+  const jobs = new JobLoad(oldClient, [oldClient, newClient], timer);
+  const cacheLoad = new CacheLoad(oldClient, newClient, timer);
+  await jobs.start();
   await sleep(UPGRADE_STEP_MS);
 
   const startNode = async (id: string, isNew: boolean) => {
@@ -98,8 +80,8 @@ async function testUpgradeFrom(release: string): Promise<void> {
   for (const id of ['n1', 'n2']) await replaceNode(id, true);
   for (const id of ['n2', 'n1']) await replaceNode(id, false);
   for (const id of NODE_IDS) await replaceNode(id, true);
-  const jobChecks = (await jobs?.stop()) ?? [];
-  const cacheChecks = (await cacheLoad?.stop()) ?? [];
+  const jobChecks = await jobs.stop();
+  const cacheChecks = await cacheLoad.stop();
   const { failures, missing, duplicated } = await basicLoad.stop();
   print(`  the slowest of ${timer.count} calls took ${timer.slowestCall}`);
   verify(failures.length === 0, `no enqueue, dequeue or lock call failed ${failures.slice(0, 3)}`);
@@ -109,27 +91,24 @@ async function testUpgradeFrom(release: string): Promise<void> {
 
   // By now the cluster has stored data in the newest formats of this release.
   await cluster.stop('n3');
-  if (isAtLeast(release, OLDEST_RELEASE_WITH_SAME_FORMATS)) {
-    await startNode('n3', false);
-    print('✓ the earlier release still starts and catches up, because no format has changed');
-    await cluster.stop('n3');
-  } else {
-    const { stderr } = await cluster.node('n3').startExpectingExit({ main });
-    print(`  ${stderr.trim()}`);
-    verify(NEWER_FORMAT_ERROR.test(stderr), 'the earlier release no longer starts, and its error explains why');
-  }
+  const { stderr } = await cluster.node('n3').startExpectingExit({ main });
+  print(`  ${stderr.trim()}`);
+  verify(NEWER_FORMAT_ERROR.test(stderr), 'the earlier release no longer starts, and its error explains why');
   await startNode('n3', true);
 }
 
-const releases = process.argv.slice(2);
-if (releases.length === 0) throw new Error('no release to upgrade from: pass its commit or its directory');
+const [previous, refused] = process.argv.slice(2);
+if (previous === undefined) throw new Error('no release to upgrade from: pass its commit or its directory');
 const workDirectory = mkdtempSync(join(tmpdir(), 'concord-upgrade-'));
 try {
-  for (const release of releases) {
-    print(`upgrading from ${release}`);
-    const built = buildRelease(release, workDirectory);
-    await testUpgradeFrom(built);
-    await checkLaggingFollowers(join(built, 'dist/node/main.js'), isAtLeast(built, OLDEST_RELEASE_FOR_DISCARDS));
+  print(`upgrading from ${previous}`);
+  const built = buildRelease(previous, workDirectory);
+  await testUpgradeFrom(built);
+  await checkLaggingFollowers(join(built, 'dist/node/main.js'));
+  if (refused === undefined) print('  not checked: a release that is refused, which is the second argument');
+  else {
+    print(`upgrading directly from ${refused}`);
+    await checkRefusedRelease(buildRelease(refused, workDirectory), built);
   }
 } finally {
   rmSync(workDirectory, { recursive: true, force: true });

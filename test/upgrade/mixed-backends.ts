@@ -1,5 +1,3 @@
-/** Runs the BullMQ backend of an earlier release beside this one on the same queues, as during a deployment. */
-import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { isDeepStrictEqual } from 'node:util';
@@ -123,13 +121,12 @@ const CHECKS: Readonly<Record<string, Check>> = {
   },
 };
 
-/** Yields each verdict with its statement, or nothing if the release has no BullMQ backend. */
+/** Yields each verdict with its statement. */
 export async function* checkMixedBackends(
   release: string,
   oldClient: Cluster,
   newClient: Cluster,
 ): AsyncGenerator<[boolean, string]> {
-  if (!existsSync(join(release, BACKEND_PATH))) return;
   const earlier: { createBullMQBackend: typeof createBullMQBackend } = await import(
     pathToFileURL(join(release, BACKEND_PATH)).href
   );
