@@ -3,8 +3,6 @@
  * requests.
  */
 
-import { QUEUE_STATUS } from '../../../protocol/schema/services/queues/queue-core.js';
-import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { expect } from 'chai';
 import { addFlow } from '../../../protocol/client/queues/flows/flows.js';
 import { QueueService } from '../../../protocol/client/queues/queue.js';
@@ -26,9 +24,10 @@ import type {
 import { decode, encode } from '../../../protocol/encoding/codec.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import type { GroupState, NodeState } from '../../../protocol/schema/node-state.js';
-import { DEFAULT_QUEUE } from '../../../protocol/schema/operations.js';
+import { DEFAULT_QUEUE, type ResultOf } from '../../../protocol/schema/operations.js';
 import { routeQueue } from '../../../protocol/schema/routing.js';
 import { findLockMode } from '../../../protocol/schema/services/locks.js';
+import { QUEUE_STATUS } from '../../../protocol/schema/services/queues/queue-core.js';
 import { executeLine } from '../../../tui/commands/runtime/execute.js';
 import type { Reply } from '../../../tui/commands/runtime/reply.js';
 import type { CommandContext } from '../../../tui/connection/command-call.js';
