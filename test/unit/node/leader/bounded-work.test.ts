@@ -6,8 +6,9 @@ import { expect } from 'chai';
 import { Cron } from 'croner';
 import fc from 'fast-check';
 import { matchesGlob } from '../../../../node/engine/glob.js';
-import { decodeEntry } from '../../../../node/engine/log-entries.js';
+import { decodeEntry, encodeTimestampEntry } from '../../../../node/engine/log-entries.js';
 import { CronPlanner } from '../../../../node/leader/cron-planner.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../node/raft/entry-batch.js';
 import { WorkBudget } from '../../../../node/requests/work-budget.js';
 import { createShardMachine } from '../../../../node/state-machine/create-machines.js';
 import { nextCronTime } from '../../../../protocol/cron/search.js';
@@ -55,8 +56,10 @@ describe('the cron search', () => {
 describe('the cron planner', () => {
   it('yields when its time slice is used up, and plans schedules round-robin even if earlier ones are due again', () => {
     const replica = new TestReplica(createShardMachine('s0'));
+    replica.version = NEWEST_ENTRY_VERSION;
+    replica.apply(encodeTimestampEntry(WALL_TIME_MS, false));
     for (const [i, name] of ['a', 'b', 'c'].entries())
-      replica.run(1, i + 1, 'queue.schedule', [name, Buffer.from([1]), 4, '* * * * * *', '', 0, false]);
+      replica.run(1, i + 1, 'queue.schedule', [name, Buffer.from([1]), 4, '0 * * * * *', '', 0, false]);
     const proposals: Buffer[] = [];
     let clock = 0;
     const planner = new CronPlanner(
@@ -64,7 +67,9 @@ describe('the cron planner', () => {
         raft: stub({ isEstablishedLeader: true, term: 1 }),
         machine: replica.machine,
         suspended: false,
-        wall: WALL_TIME_MS,
+        get wall() {
+          return WALL_TIME_MS + replica.time;
+        },
         get applied() {
           return replica.index;
         },
@@ -84,9 +89,9 @@ describe('the cron planner', () => {
       expect(proposals, 'one entry in flight').to.have.length(1);
       const entry = proposals.pop() as Buffer;
       const decoded = decodeEntry(entry);
-      if (decoded?.kind === 'plan') planned.push(decoded.plans.map(([, name]) => name).join());
+      if (decoded?.kind === 'wallPlan') planned.push(decoded.plans.map(([, name]) => name).join());
       replica.apply(entry);
-      replica.advance(5000);
+      replica.advance(60_000);
     }
     expect(planned).to.deep.equal(['a', 'b', 'c', 'a']);
   });

@@ -1,8 +1,14 @@
 /** Tests named interval and cron schedules, including across cluster downtime. */
 import { expect } from 'chai';
-import { decodeEntry, encodePlanEntry, type PlannedRun } from '../../../../../node/engine/log-entries.js';
+import {
+  decodeEntry,
+  encodePlanEntry,
+  encodeTimestampEntry,
+  type PlannedRun,
+} from '../../../../../node/engine/log-entries.js';
 import { Tables } from '../../../../../node/engine/tables/tables.js';
 import { CronPlanner } from '../../../../../node/leader/cron-planner.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../../node/raft/entry-batch.js';
 import type { Replica } from '../../../../../node/replicas/replica.js';
 import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
 import { listSchedules, setSchedule } from '../../../../../protocol/client/queues/schedules.js';
@@ -21,7 +27,9 @@ const QUEUE_ADDRESS = { group: 's0', name: 'jobs' };
 describe('queue scheduling', () => {
   /** Creates the queue `jobs` and a leader whose wall clock starts at `wall`. */
   function createScheduledQueue(wall = Date.parse('2026-03-28T12:00:00Z')) {
-    const jobs = createQueueShard();
+    const jobs = createQueueShard({}, true);
+    jobs.replica.version = NEWEST_ENTRY_VERSION;
+    jobs.replica.apply(encodeTimestampEntry(wall, false));
     const clock = { wall };
     const proposals: Buffer[] = [];
     const leader = stub<Replica>({
@@ -48,8 +56,11 @@ describe('queue scheduling', () => {
       }),
     );
     const plan = () => {
-      planner.onIterationEnd(clock.wall);
-      for (const entry of proposals.splice(0)) jobs.replica.apply(entry);
+      // The planner alternates between reviewing and planning.
+      for (let iteration = 0; iteration < 4; iteration++) {
+        planner.onIterationEnd(clock.wall + iteration);
+        for (const entry of proposals.splice(0)) jobs.replica.apply(entry);
+      }
     };
     return {
       ...jobs,
@@ -68,7 +79,7 @@ describe('queue scheduling', () => {
       /** Simulates cluster downtime: the wall clock advances, but cluster time does not. */
       halt(ms: number) {
         clock.wall += ms;
-        jobs.stop(ms);
+        jobs.replica.apply(encodeTimestampEntry(clock.wall, false));
         plan();
       },
       /** Dequeues all produced messages and returns their bodies. */
