@@ -74,7 +74,7 @@ const REVOCATIONS_MAX = 16;
 export const EXEMPTIONS_PER_ENTRY_MAX = 200;
 
 /** Maximum number of schedules in one `plan` entry. Further schedules wait for the next entry. */
-export const PLANS_PER_ENTRY_MAX = 100;
+const PLANS_PER_ENTRY_MAX = 100;
 
 /** A schedule's next run (Unix ms; 0: never). `made` is the index of the entry that last set its timing. */
 export type PlannedRun = readonly [queue: string, name: string, made: number, next: number];
@@ -281,11 +281,6 @@ export function encodePressureEntry({ jobs_max, dropTarget }: PressureDecision):
 /** `wall` is the Unix time in ms on the clocks of a majority, or 0 if unknown. See `WallClockTimeline`. */
 export function encodeTimestampEntry(wall: number, isClockReset: boolean, spread = 0): Buffer {
   return withHeader(ENTRY_KINDS.date, 1, encode(spread === 0 ? [wall, isClockReset] : [wall, isClockReset, spread]));
-}
-
-/** `wall` is the current Unix time in ms. The caller must pass at most `PLANS_PER_ENTRY_MAX` schedules. */
-export function encodePlanEntry(wall: number, plans: readonly PlannedRun[]): Buffer {
-  return withHeader(ENTRY_KINDS.plan, 1, encode([wall, plans]));
 }
 
 export function encodeCronPlanEntry(plans: readonly PlannedCronRun[]): Buffer {

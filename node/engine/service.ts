@@ -242,8 +242,6 @@ export interface GroupService<D extends ServiceDeclaration = ServiceDeclaration>
   onSessionsEnded?(sessions: readonly number[], at: Position, effects: Effects): void;
   /** True if `onSessionsEnded` has more to remove for the session. */
   hasHolds?(session: number): boolean;
-  /** Counts the places that a session's commands have in wait queues, beyond one place per command. */
-  extraWaitCount?(session: number): number;
   /** Sessions whose end the service must learn of even if they have no lane in this Raft group, in any order. */
   watchedSessions?(): Iterable<number>;
   /** The sessions of caches that must relinquish cache lines, each with the number of requests that wait for it. */

@@ -7,8 +7,6 @@ import { entryVersionOf, findOutdatedMember, type VersionSources } from './entry
 
 /** Maximum number of other members' versions in one `hello`, which can have 64 features. */
 const RELAYED_VERSIONS_MAX = 56;
-/** A `welcome` for a client has the same limit, and more features of other kinds. */
-const CLIENT_VERSIONS_MAX = 32;
 
 /**
  * `start`: the sender's current boot ID. `met`: the receiver's latest boot ID that the sender has seen. `election_ms`:
@@ -65,15 +63,6 @@ export class MemberFeatures {
       .concat(relayed.slice(0, RELAYED_VERSIONS_MAX));
   }
 
-  /** Lists this node's version and those of the oldest peers. A peer that is down could return with any version. */
-  versionsForClients(connectedPeers: readonly string[]): string[] {
-    const older = connectedPeers
-      .filter((id) => !this.supports(id, NEWEST_ENTRY_VERSION))
-      .sort((a, b) => this.#versionOf(a) - this.#versionOf(b))
-      .map((id) => `entries_of_${id}:${this.#versionOf(id)}`);
-    return [`entries:${NEWEST_ENTRY_VERSION}`, ...older.slice(0, CLIENT_VERSIONS_MAX)];
-  }
-
   record(peer: string, features: readonly string[]): void {
     this.#featuresByPeer.set(peer, features);
     this.#announcedVersions.set(peer, announcedVersion(features));
@@ -96,16 +85,12 @@ export class MemberFeatures {
 
   /** Returns true if the member supports log entries of `version`, and the messages introduced with that version. */
   supports(peer: string, version: number): boolean {
-    return this.#versionOf(peer) >= version;
+    return (this.#announcedVersions.get(peer) ?? OLDEST_PEER_ENTRY_VERSION) >= version;
   }
 
   /** Returns a member that could not replicate log entries of `version`, or '' if there is none. */
   findOutdatedMember(version: number, isVoter: (id: string) => boolean = () => true): string {
     return findOutdatedMember(Object.keys(this.#identity().members), this.#versionSources(), version, isVoter);
-  }
-
-  #versionOf(peer: string): number {
-    return this.#announcedVersions.get(peer) ?? OLDEST_PEER_ENTRY_VERSION;
   }
 
   #versionSources(): VersionSources {

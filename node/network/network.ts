@@ -22,6 +22,7 @@ import {
   type WireMessage,
 } from '../../protocol/wire/messages.js';
 import type { Environment } from '../environment/environment.js';
+import { NEWEST_ENTRY_VERSION } from '../raft/entry-batch.js';
 import { clusterName } from './bootstrap.js';
 import type { Login } from './client.js';
 import { ClientProxy } from './client-proxy.js';
@@ -31,6 +32,8 @@ import { IdleTimeout } from './idle-timeout.js';
 import { Membership, type MembershipHandlers, type MembershipOptions } from './membership.js';
 import type { PeerLinks } from './peer-links.js';
 import { PendingHandshakes } from './pending-handshakes.js';
+
+const FEATURE_ENTRIES = `entries:${NEWEST_ENTRY_VERSION}`;
 
 /** Advertises to clients that this node supports the messages for appending to files. */
 const FEATURE_APPENDS = 'appends:1';
@@ -179,7 +182,7 @@ export class NodeNetwork {
         done(error, listener);
       },
       (remote) => this.peers.isMemberHost(remote),
-      () => this.#versionFeatures(),
+      () => [FEATURE_ENTRIES],
     );
   }
 
@@ -391,12 +394,8 @@ export class NodeNetwork {
       FEATURE_WAITS,
       FEATURE_QUORUM,
       FEATURE_SMALL_FILES,
-      ...(features.includes(FEATURE_VERSIONS) ? this.#versionFeatures() : []),
+      ...(features.includes(FEATURE_VERSIONS) ? [FEATURE_ENTRIES] : []),
     ];
-  }
-
-  #versionFeatures(): string[] {
-    return this.members.features.versionsForClients(this.peers.connected());
   }
 
   #proxyToMember(hello: MessageOf<'hello'>, connection: Connection, takeSlot: TakeSlot): ConcordError | null {

@@ -342,13 +342,6 @@ export class GroupMachine {
     return this.#lanes.find(session)?.pendingCount ?? 0;
   }
 
-  /** Like `pendingCount`, but counts a waiting transaction once for each of its keys. */
-  waitCount(session: number): number {
-    let count = this.pendingCount(session);
-    for (const service of this.#services) count += service.extraWaitCount?.(session) ?? 0;
-    return count;
-  }
-
   /** Yields the sessions that have state in this Raft group. A shard must remove that state after they end. */
   *sessions(): IterableIterator<number> {
     yield* this.#lanes.sessions();

@@ -13,7 +13,7 @@ export function isSingleDate(expression: string): boolean {
   return expression.indexOf(':') > 0 && !expression.includes('=');
 }
 
-/** Parses a cron expression. `sloppyRanges` allows steps such as `0/15`. @throws Error if `expression` is invalid */
+/** Parses a cron expression. It can have steps such as `0/15`. @throws Error if `expression` is invalid */
 export function parsePattern(expression: string): CronPattern {
   return new CronPattern(expression, undefined, { sloppyRanges: true });
 }

@@ -534,7 +534,7 @@ export function payloadBytesOf(message: WireMessage): number {
   }
 }
 
-/** A feature of `hello` that asks a node to state its log entry version, and those of older members, in `welcome`. */
+/** A feature of `hello` that asks a node to state its log entry version in `welcome`. */
 export const FEATURE_VERSIONS = 'versions:1';
 /** A feature of `hello` that asks a node for `delayed` messages. */
 export const FEATURE_FLOW = 'flow:1';

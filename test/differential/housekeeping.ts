@@ -6,7 +6,6 @@ import {
   encodeDigestEntry,
   encodeExpireEntry,
   encodePlaceEntry,
-  encodePlanEntry,
   encodePressureEntry,
   encodeRemovalEntry,
   encodeRevokeEntries,
@@ -20,6 +19,7 @@ import {
 import { ClusterMap } from '../../node/services/cluster/cluster-map.js';
 import { ShardQueueService } from '../../node/services/queues/queues.js';
 import { RESOURCE_KINDS } from '../../protocol/schema/primitives/permissions.js';
+import { encodePlanEntry } from '../support/services/released-entries.js';
 import type { SimulatedClients } from './clients.js';
 import type { RandomChoices } from './random-choices.js';
 import type { ReplicaPair } from './replica-pair.js';

@@ -319,10 +319,6 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
     this.#freeHold(key, line.owner, at, effects);
   }
 
-  extraWaitCount(session: number): number {
-    return this.#directory.waiters.extraWaitCount(session);
-  }
-
   cancelWaits(commands: readonly CommandId[], at: Position, effects: Effects): void {
     // Keys are served in the order of their commands, as in release 0.2.0.
     const requests = commands.flatMap((command) => this.#directory.waiters.ofCommand(command));

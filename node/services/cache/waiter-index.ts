@@ -27,13 +27,6 @@ export class WaiterIndex {
     return this.#requests.get(session)?.get(lane)?.has(key) ?? false;
   }
 
-  /** Counts a session's requests, except the first of each command. */
-  extraWaitCount(session: number): number {
-    let count = 0;
-    for (const requests of this.#requests.get(session)?.values() ?? []) count += requests.size - 1;
-    return count;
-  }
-
   /** Returns a command's requests, sorted by key. */
   ofCommand({ session, lane }: CommandId): KeyRequest[] {
     return sortByKey([...(this.#requests.get(session)?.get(lane) ?? [])]);

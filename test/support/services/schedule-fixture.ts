@@ -1,6 +1,6 @@
 /** A shard together with a leader that plans its cron schedules, on clocks that the test controls. */
 
-import { decodeEntry, encodePlanEntry, encodeTimestampEntry } from '../../../node/engine/log-entries.js';
+import { decodeEntry, encodeTimestampEntry } from '../../../node/engine/log-entries.js';
 import { CronPlanner } from '../../../node/leader/cron-planner.js';
 import { planRun } from '../../../node/leader/next-run.js';
 import type { Replica } from '../../../node/replicas/replica.js';
@@ -11,6 +11,7 @@ import type { ArgumentOf, ResultOf } from '../../../protocol/schema/operations.j
 import { SCHEDULE } from '../../../protocol/schema/services/queues/queue-fields.js';
 import { patch, stub } from '../stub.js';
 import { createQueueShard, PRODUCER } from './queue-shard-fixture.js';
+import { encodePlanEntry } from './released-entries.js';
 
 export const MIDNIGHT_MS = Date.parse('2027-01-05T00:00:00Z');
 

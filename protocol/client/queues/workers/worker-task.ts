@@ -25,7 +25,6 @@ import { describeError } from './error-description.js';
 import { ProgressReporter } from './progress-reporter.js';
 import { isTemporaryRefusal, resultRetryDelays } from './result-retries.js';
 
-/** The visibility timeout of a job without `limit_ms`. The job is still released when its handler or session ends. */
 /** The fraction of the visibility timeout after which the worker extends it. */
 const EXTEND_AFTER_FRACTION = 1 / 3;
 const EXTEND_RETRY_MS = 3000;

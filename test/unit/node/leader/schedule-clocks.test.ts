@@ -2,11 +2,12 @@
  * Tests schedules under the rules of release 0.3.0: late runs, clock corrections, and leaders that lack a time zone.
  */
 import { expect } from 'chai';
-import { encodePlanEntry, encodeTimestampEntry } from '../../../../node/engine/log-entries.js';
+import { encodeTimestampEntry } from '../../../../node/engine/log-entries.js';
 import { ShardQueueService } from '../../../../node/services/queues/queues.js';
 import { TimeZone, UnknownTimeZoneError } from '../../../../protocol/cron/time-zone.js';
 import type { ResultOf } from '../../../../protocol/schema/operations.js';
 import { PRODUCER } from '../../../support/services/queue-shard-fixture.js';
+import { encodePlanEntry } from '../../../support/services/released-entries.js';
 import { createShardWithLeader, MIDNIGHT_MS } from '../../../support/services/schedule-fixture.js';
 
 const MINUTE_MS = 60_000;

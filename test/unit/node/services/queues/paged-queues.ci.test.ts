@@ -1,7 +1,7 @@
 /** Tests that job events, message groups, schedules and dead-letter texts stay in the state store, not in memory. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { encodePlanEntry, encodeTickEntry, encodeTimestampEntry } from '../../../../../node/engine/log-entries.js';
+import { encodeTickEntry, encodeTimestampEntry } from '../../../../../node/engine/log-entries.js';
 import { RULES_V4, StateMachineRules } from '../../../../../node/engine/rules.js';
 import { keyPrefixOf } from '../../../../../node/engine/tables/checkpoint-view.js';
 import { Tables } from '../../../../../node/engine/tables/tables.js';
@@ -13,6 +13,7 @@ import { createShardMachine } from '../../../../../node/state-machine/create-mac
 import { encode } from '../../../../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName } from '../../../../../protocol/schema/operations.js';
 import { RowStore } from '../../../../differential/row-store.js';
+import { encodePlanEntry } from '../../../../support/services/released-entries.js';
 import { TestReplica } from '../../../../support/services/test-replica.js';
 import { patch } from '../../../../support/stub.js';
 

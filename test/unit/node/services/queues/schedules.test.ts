@@ -1,11 +1,6 @@
 /** Tests named interval and cron schedules, including across cluster downtime. */
 import { expect } from 'chai';
-import {
-  decodeEntry,
-  encodePlanEntry,
-  encodeTimestampEntry,
-  type PlannedRun,
-} from '../../../../../node/engine/log-entries.js';
+import { decodeEntry, encodeTimestampEntry, type PlannedRun } from '../../../../../node/engine/log-entries.js';
 import { Tables } from '../../../../../node/engine/tables/tables.js';
 import { CronPlanner } from '../../../../../node/leader/cron-planner.js';
 import { NEWEST_ENTRY_VERSION } from '../../../../../node/raft/entry-batch.js';
@@ -17,6 +12,7 @@ import { decode } from '../../../../../protocol/encoding/codec.js';
 import { OPERATIONS } from '../../../../../protocol/schema/operations.js';
 import { stubConnection } from '../../../../support/protocol/stub-connection.js';
 import { createQueueShard, PRODUCER } from '../../../../support/services/queue-shard-fixture.js';
+import { encodePlanEntry } from '../../../../support/services/released-entries.js';
 import { loadRows, rowsOf } from '../../../../support/services/strict-tables.js';
 import { TestReplica } from '../../../../support/services/test-replica.js';
 import { stub } from '../../../../support/stub.js';
