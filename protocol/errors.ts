@@ -46,8 +46,8 @@ export const CODES = {
   ),
   VERSION: defineCode(
     true,
-    'The two sides of the connection use incompatible protocol versions.',
-    'Run the same version of Concord on both sides.',
+    'The two sides of the connection run incompatible releases.',
+    'Each release works only with the previous and the next one. See "Upgrading" in node/docs/maintenance.md.',
   ),
   WRONG_CLUSTER: defineCode(
     true,

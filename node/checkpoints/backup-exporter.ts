@@ -110,7 +110,7 @@ export class BackupExporter {
   }
 
   /**
-   * Returns an export's next part. `part` counts the parts that the client has received (null from release 0.2.0).
+   * Returns an export's next part. `part` counts the parts that the client has received, if it states them.
    * @throws ConcordError INVALID if the export no longer exists, STOPPING if the rows are corrupt
    */
   next(id: number, part: number | null = null): BackupPart {

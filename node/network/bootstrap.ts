@@ -268,7 +268,7 @@ function rejectWrongCluster(own: Identity, peer: PeerIntroduction): AdmissionRes
 function rejectShardCount(own: Identity, peer: PeerIntroduction, peerShards: number): AdmissionResult {
   return rejectPeer(
     'WRONG_CLUSTER',
-    `cannot bootstrap the cluster: the number of shards is ${own.shards} on ${own.node}, but ${peerShards} on ${peer.id} (releases up to 0.3.0 default to 32). The cluster has no data yet: stop all nodes, empty their data directories, and start them with the same \`shards\` setting`,
+    `cannot bootstrap the cluster: the number of shards is ${own.shards} on ${own.node}, but ${peerShards} on ${peer.id}. The cluster has no data yet: stop all nodes, empty their data directories, and start them with the same \`shards\` setting`,
   );
 }
 

@@ -1,6 +1,6 @@
 /** What nodes and the CLI share about the admin request `backup`. */
 
-/** The response to `{probe}`. Releases up to 0.5.0 respond with null. */
+/** The response to `{probe}`. */
 export interface ProbeResponse {
   /** True if the leader's disk has no space for the checkpoint that a backup of the Raft group begins with. */
   readonly lacks_space: boolean;

@@ -111,7 +111,7 @@ export const MESSAGES = {
   subscribe: message(14, 'client', { correlation, interval_ms: u32 }),
   /**
    * Reads a key through this node's cache. The reply is [value or null, version, MESI state, 'hit' or 'miss']. `flags`
-   * is a sum of `READ_FLAGS`, which nodes of release 0.2.0 ignore.
+   * is a sum of `READ_FLAGS`.
    */
   cache_read: message(15, 'client', { correlation, deadline_ms: u32, key, flags: u32 }),
   /**

@@ -65,14 +65,13 @@ export const HELD_LINE_STATE = { I: 0, S: 1, E: 2 } as const;
  */
 export type LineState = 'M' | 'E' | 'S' | 'I';
 
-/** A row of the admin request `lines`. If `hasLease` is false, the copy is not served. Up to 0.7.0, it is absent. */
+/** A row of the admin request `lines`. If `hasLease` is false, the copy is not served. */
 export type ReportedCacheLine = readonly [
   key: string,
   state: LineState,
   version: number,
   backup: number,
   hasLease?: boolean,
-  /** Absent up to 0.8.0. */
   isEvictable?: boolean,
 ];
 
@@ -107,13 +106,13 @@ export function nodeOfCache(name: string): string | undefined {
   return name.startsWith(CACHE_CLIENT_PREFIX.node) ? name.slice(CACHE_CLIENT_PREFIX.node.length) : undefined;
 }
 
-/** The bits of `flags` in `cache_read`. Nodes of release 0.2.0 ignore them. */
+/** The bits of `flags` in `cache_read`. */
 export const READ_FLAGS = {
   /** If the key has a value, the reply has empty bytes instead of the value. */
   noValue: 1,
   /** If the node does not hold the cache line, it replies with nil and does not request the line. */
   heldOnly: 2,
-  /** A miss takes a cache line only if the key is read repeatedly. Nodes up to 0.7.0 ignore this bit and higher ones. */
+  /** A miss takes a cache line only if the key is read repeatedly. */
   lookup: 4,
   // 8 is reserved, because clients up to 0.9.0 send it.
   /**
@@ -127,7 +126,7 @@ export const READ_FLAGS = {
 
 /**
  * As the only item in a record's list, apart from `EVICTABLE_MARKERS`: the value keeps the expiry with which the cache line was granted, so the shard
- * keeps its stored expiry time. Shards of release 0.2.0 ignore the item, and use the record's remaining TTL.
+ * keeps its stored expiry time.
  */
 export const KEEP_EXPIRY_MARKER = [0, 0, 0] as const;
 
@@ -395,7 +394,7 @@ export const CACHE_SERVICE = {
       ),
       result: u53,
       description:
-        'Takes up to 1,000 cache lines (copies of keys) away from a session, starting with those that it was asked to relinquish. A cache that still serves those lines then returns stale values, so only the leaders of releases 0.3.0 to 0.5.0 send it without `as_backup`. Result: the number of cache lines. The leader of a shard sets `as_backup` if the backup replica is a client.',
+        'Takes up to 1,000 cache lines (copies of keys) away from a session, starting with those that it was asked to relinquish. A cache that still serves those lines then returns stale values, so do not send it without `as_backup`. Result: the number of cache lines. The leader of a shard sets `as_backup` if the backup replica is a client.',
       text: ({ session, as_backup }) => `reclaim lines ${as_backup ? 'with backup' : 'of'} ${session}`,
       summary: ({ session, as_backup }) =>
         `free the cached keys ${as_backup ? 'whose backup replica is' : 'of'} session ${session}`,

@@ -77,7 +77,7 @@ export const KEY_SERVICE = {
       ),
       result: orNull(tuple({ ...VALUE, help: 'the value, or nil if the key does not exist' }, u53, u53)),
       description:
-        'Reads a cache key without a log entry or a cache line. Result: `[value or nil, version, remaining TTL in ms or 0 for none]`. The result is nil if only a command can determine the value, for example because a cache owns the key or its deletion is due: then send `line.take`, `line.read` or `line.ttl`. Nodes up to 0.7.0 fail with `UNKNOWN_COMMAND`, and so does a request with a fencing token.',
+        'Reads a cache key without a log entry or a cache line. Result: `[value or nil, version, remaining TTL in ms or 0 for none]`. The result is nil if only a command can determine the value, for example because a cache owns the key or its deletion is due: then send `line.take`, `line.read` or `line.ttl`. A request with a fencing token fails with `UNKNOWN_COMMAND`.',
       text: (_, name) => `look up ${name}`,
     }),
     'line.bind': command(233, {
@@ -130,7 +130,7 @@ export const KEY_SERVICE = {
         isEmpty: () => true,
       },
       description:
-        'Returns those of the given keys that are not bound to a session. As a subscription, it sends nothing until there is such a key, and then ends. Nodes before 0.7.0 fail with `UNKNOWN_COMMAND`, and so does a request with a fencing token. Result: `[key...]`.',
+        'Returns those of the given keys that are not bound to a session. As a subscription, it sends nothing until there is such a key, and then ends. A request with a fencing token fails with `UNKNOWN_COMMAND`. Result: `[key...]`.',
       text: ({ session, keys }) => `check ${keys.length} keys of session ${session}`,
     }),
   },

@@ -59,7 +59,7 @@ export const LANE_SERVICE = {
       ),
       result: named('nil', any),
       description:
-        'Confirms that the client has received the results of commands that had to wait, so that the Raft group can discard its copies. It also confirms the arrival of messages from `queue.take`, `queue.consume` or `queue.work`. Result: nil. Once all members run 0.3.0, it can be sent as an unsequenced command.',
+        'Confirms that the client has received the results of commands that had to wait, so that the Raft group can discard its copies. It also confirms the arrival of messages from `queue.take`, `queue.consume` or `queue.work`. Result: nil. It can be sent as an unsequenced command.',
       text: ({ sequences }) => `confirm ${sequences.slice(0, SHOWN_SEQUENCE_NUMBERS_MAX).join(' ')}`,
       summary: ({ sequences }) => `client confirms ${formatCounted(sequences.length, 'response')}`,
     }),

@@ -103,7 +103,7 @@ export const LOAD_SERVICE = {
       argument: params(param('keys', list(KEY, limits.inspected_keys_max.value), 'keys of one shard')),
       result: list(KEY_INSPECTION, limits.inspected_keys_max.value),
       description:
-        'Returns whether cache keys are evictable, and their load leases. Result: one row `[evictable, loader, since_ms, waiting]` per key. `evictable` is nil if a cache owns the key, because only that cache knows. `loader` is the session that has the lease, or 0. `since_ms` is the age of the lease, or nil if a replica ran 0.8.0 at the grant. `waiting` counts the commands that wait for the lease. Nodes up to 0.8.0 fail with `UNKNOWN_COMMAND`, and so does a request with a fencing token.',
+        'Returns whether cache keys are evictable, and their load leases. Result: one row `[evictable, loader, since_ms, waiting]` per key. `evictable` is nil if a cache owns the key, because only that cache knows. `loader` is the session that has the lease, or 0. `since_ms` is the age of the lease, or nil if a release before 0.9.0 granted it. `waiting` counts the commands that wait for the lease. A request with a fencing token fails with `UNKNOWN_COMMAND`.',
       text: ({ keys }) => `inspect ${formatCounted(keys.length, 'key')}`,
     }),
   },

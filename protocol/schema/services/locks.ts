@@ -323,7 +323,7 @@ export const LOCK_SERVICE = {
       argument: params(LOCK, param('after_ms', quantity('after_ms', u32), 'the time until the revocation')),
       result: tuple(named('token or 0', u53), countField('holders')),
       description:
-        'Takes a lock away from all its holders, and notifies them through `lock.news`. If `after_ms` is 0, the revocation is immediate and the result has the revoked fencing token. Otherwise the holders are asked to release the lock within `after_ms`. A minimum hold also ends after `after_ms`, and so does a lock delay once all nodes run release 0.6.0.',
+        'Takes a lock away from all its holders, and notifies them through `lock.news`. If `after_ms` is 0, the revocation is immediate and the result has the revoked fencing token. Otherwise the holders are asked to release the lock within `after_ms`. A minimum hold also ends after `after_ms`, and so does a lock delay.',
       text: ({ lock, after_ms }) => `revoke ${lock}${formatMsFlag('after', after_ms)}`,
     }),
     'lease.acquire': command(58, {

@@ -1,4 +1,4 @@
-/** How BullMQ's jobs, schedulers and metadata are stored. Release 0.4.0 wrote the same format, and shares it. */
+/** How BullMQ's jobs, schedulers and metadata are stored. Release 0.4.0 wrote the same format. */
 
 import { escapeText, hashIfLonger } from '../../../encoding/key-encoding.js';
 import { LIMITS } from '../../../limits.js';
@@ -10,7 +10,7 @@ export interface JobBody {
   readonly opts: string;
   readonly timestamp: number;
   readonly repeatJobKey?: string;
-  /** The job id and policy of each child, which the backend of 0.4.0 needs to read the children. */
+  /** The job id and policy of each child, in parents that the backend of 0.4.0 has stored. */
   readonly children?: readonly (readonly [jobId: string, policy: string])[];
 }
 

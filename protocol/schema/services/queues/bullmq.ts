@@ -508,7 +508,7 @@ export const BULLMQ_SERVICE = {
       ),
       result: list(flag, JOBS_MAX),
       description:
-        'Finds the BullMQ queues that need a stalled check. Result: for each queue, false if none of its locks has expired or expires within `within_ms`. The read examines a limited number of active jobs, and returns true for a queue with further ones. Nodes before 0.7.0 fail with `UNKNOWN_COMMAND`, and so does a request with a fencing token.',
+        'Finds the BullMQ queues that need a stalled check. Result: for each queue, false if none of its locks has expired or expires within `within_ms`. The read examines a limited number of active jobs, and returns true for a queue with further ones. A request with a fencing token fails with `UNKNOWN_COMMAND`.',
       text: ({ queues }) => `bullmq expiring locks of ${formatCounted(queues.length, 'queue')}`,
     }),
     'bullmq.children': read(55, {

@@ -132,10 +132,10 @@ export const QUEUE_SUMMARY_FIELDS = [
   param('dead', u32, 'the number of dead letters'),
   param('oldest_ms', u53, 'the age of the oldest ready message'),
   param('workers', u32, 'the number of sessions that have messages in flight or wait for messages'),
-  param('settings', POSITIONAL_SETTINGS, 'the settings of release 0.1.0'),
+  param('settings', POSITIONAL_SETTINGS, 'the basic settings; `queue.settings` returns all'),
 ] as const;
 export const BLOCKED_COUNT_NOTE =
-  'The count `blocked` is present once all members run 0.3.0: it is the number of delayed messages that wait for their message group.';
+  'The count `blocked` is the number of delayed messages that wait for their message group. A node of 0.9.0 can omit it.';
 
 export function formatSettings(change: QueueSettingsChange, queue: string): string {
   const assignments = SETTING_ENTRIES.map(([name, setting]) => {

@@ -49,10 +49,7 @@ export const QUEUE_LIMIT_DECLARATIONS = {
     64 << 20,
     'Total size of the deduplication IDs of one queue, counting 60 extra bytes per ID. The limit for a whole shard is four times as high, multiplied by the capacity factor: 2 GiB with 4 shards.',
   ),
-  dedup_ids_max: scaledLimit(
-    200_000,
-    'Deduplication IDs of recurring messages in a shard. While a node of an earlier release is a member, all deduplication IDs count.',
-  ),
+  dedup_ids_max: scaledLimit(200_000, 'Deduplication IDs of recurring messages in a shard.'),
   visibility_ms_max: limit(
     QUEUE_SETTINGS.visibility_ms.max,
     'Longest visibility timeout: 12 hours. A worker that needs longer must extend it.',
@@ -61,7 +58,7 @@ export const QUEUE_LIMIT_DECLARATIONS = {
   reason_length_max: limit(255, 'Length of the failure reason of a job.'),
   reasons_max: scaledLimit(
     1_000_000,
-    'Dead letters of a shard whose last error is stored. At the limit, the queue that stores the most errors loses one. Jobs that are being retried have a separate limit of the same size. While a node of an earlier release is a member, the limit is 10,000, and only dead letters have a reason.',
+    'Dead letters of a shard whose last error is stored. At the limit, the queue that stores the most errors loses one. Jobs that are being retried have a separate limit of the same size.',
   ),
   stack_length_max: limit(2000, 'Length of the stack trace that a worker reports with a failure.'),
   job_value_bytes_max: limit(65_536, 'Encoded size of a progress value, or of a job result that is not chunked.'),
@@ -81,7 +78,7 @@ export const QUEUE_LIMIT_DECLARATIONS = {
   schedules_max: scaledLimit(10_000, 'Schedules of all queues in a shard.'),
   stacks_max: scaledLimit(
     100_000,
-    'Stack traces of dead letters in a shard. At the limit, the queue that stores the most stack traces loses one. Jobs that are being retried have a separate limit of the same size. While a node of an earlier release is a member, the limit is 2,000.',
+    'Stack traces of dead letters in a shard. At the limit, the queue that stores the most stack traces loses one. Jobs that are being retried have a separate limit of the same size.',
   ),
 };
 

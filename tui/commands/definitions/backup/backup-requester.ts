@@ -195,7 +195,7 @@ export class BackupRequester {
       try {
         const options = { ...this.#call.callOptions(node), timeout_ms };
         const receipt = await this.#cluster.admin('backup', { probe: group }, options);
-        return { node: receipt.node, lacksSpace: (receipt.value as ProbeResponse | null)?.lacks_space === true };
+        return { node: receipt.node, lacksSpace: (receipt.value as ProbeResponse).lacks_space };
       } catch (error) {
         if (isUnavailable(error)) return error;
         throw error;
