@@ -76,29 +76,13 @@ tests:
       - { series: 'up{job="concord", cluster="a", node="n1", instance="a1"}', values: "1x20" }
       - { series: 'up{job="concord", cluster="a", node="n2", instance="a2"}', values: "1x20" }
       - { series: 'up{job="concord", cluster="a", node="n3", instance="a3"}', values: "0x20" }
-      - { series: 'concord_version_info{job="concord", cluster="a", node="n1", instance="a1", version="0.3.0"}', values: "1x20" }
-      - { series: 'concord_version_info{job="concord", cluster="a", node="n2", instance="a2", version="0.3.0"}', values: "1x20" }
+      - { series: 'concord_version_info{job="concord", cluster="a", node="n1", instance="a1", version="0.9.0"}', values: "1x20" }
+      - { series: 'concord_version_info{job="concord", cluster="a", node="n2", instance="a2", version="0.9.0"}', values: "1x20" }
       - { series: 'concord_leads{job="concord", cluster="a", node="n1", instance="a1", group="c"}', values: "0x20" }
       - { series: 'concord_has_leader{job="concord", cluster="a", node="n1", instance="a1", group="c"}', values: "1x20" }
       - { series: 'concord_voters_to_spare{job="concord", cluster="a", node="n1", instance="a1", group="c"}', values: "1x20" }
       - { series: 'concord_leads{job="concord", cluster="a", node="n2", instance="a2", group="c"}', values: "0x20" }
       - { series: 'concord_has_leader{job="concord", cluster="a", node="n2", instance="a2", group="c"}', values: "1x20" }
-      - { series: 'concord_voters_to_spare{job="concord", cluster="a", node="n2", instance="a2", group="c"}', values: "1x20" }
-    promql_expr_test:
-      - expr: 'count by (alertname, cluster) (ALERTS)'
-        eval_time: 20m
-        exp_samples:
-          - { labels: '{alertname="ConcordNodeDown", cluster="a"}', value: 1 }
-
-  - name: an unscraped leader of release 0.2.0 raises one warning
-    interval: 1m
-    input_series:
-      - { series: 'up{job="concord", cluster="a", node="n1", instance="a1"}', values: "1x20" }
-      - { series: 'up{job="concord", cluster="a", node="n2", instance="a2"}', values: "1x20" }
-      - { series: 'up{job="concord", cluster="a", node="n3", instance="a3"}', values: "0x20" }
-      - { series: 'concord_leads{job="concord", cluster="a", node="n1", instance="a1", group="c"}', values: "0x20" }
-      - { series: 'concord_voters_to_spare{job="concord", cluster="a", node="n1", instance="a1", group="c"}', values: "1x20" }
-      - { series: 'concord_leads{job="concord", cluster="a", node="n2", instance="a2", group="c"}', values: "0x20" }
       - { series: 'concord_voters_to_spare{job="concord", cluster="a", node="n2", instance="a2", group="c"}', values: "1x20" }
     promql_expr_test:
       - expr: 'count by (alertname, cluster) (ALERTS)'
@@ -112,7 +96,7 @@ tests:
       - { series: 'up{job="concord", cluster="a", node="n1", instance="a1"}', values: "1x20" }
       - { series: 'up{job="concord", cluster="a", node="n2", instance="a2"}', values: "1x14 0x5" }
       - { series: 'up{job="concord", cluster="a", node="n3", instance="a3"}', values: "0x20" }
-      - { series: 'concord_version_info{job="concord", cluster="a", node="n1", instance="a1", version="0.3.0"}', values: "1x20" }
+      - { series: 'concord_version_info{job="concord", cluster="a", node="n1", instance="a1", version="0.9.0"}', values: "1x20" }
       - { series: 'concord_leads{job="concord", cluster="a", node="n1", instance="a1", group="c"}', values: "1x14 0x5" }
       - { series: 'concord_has_leader{job="concord", cluster="a", node="n1", instance="a1", group="c"}', values: "1x14 0x5" }
       - { series: 'concord_voters_to_spare{job="concord", cluster="a", node="n1", instance="a1", group="c"}', values: "0x14 -1x5" }
@@ -140,7 +124,7 @@ tests:
               summary: One more node failure would make part of a unavailable
               description: n3 is unreachable. Run concord health to find the node that is missing or resyncing, and bring it back before you restart any other node.
 
-  - name: nodes of release 0.2.0 lose the quorum, by two failures and by a partition
+  - name: the quorum is lost, by two failures and by a partition
     interval: 1m
     input_series:
       - { series: 'up{job="concord", cluster="a", node="n1", instance="a1"}', values: "1x20" }
@@ -151,6 +135,8 @@ tests:
       - { series: 'up{job="concord", cluster="b", node="n1", instance="b1"}', values: "1x20" }
       - { series: 'concord_leads{job="concord", cluster="b", node="n1", instance="b1", group="c"}', values: "0x20" }
       - { series: 'concord_voters_to_spare{job="concord", cluster="b", node="n1", instance="b1", group="c"}', values: "1x20" }
+      - { series: 'concord_has_leader{job="concord", cluster="a", node="n1", instance="a1", group="c"}', values: "0x20" }
+      - { series: 'concord_has_leader{job="concord", cluster="b", node="n1", instance="b1", group="c"}', values: "0x20" }
     promql_expr_test:
       - expr: 'count by (alertname, cluster) (ALERTS{alertstate="firing"})'
         eval_time: 5m
@@ -189,7 +175,7 @@ tests:
       - { series: 'up{job="concord", cluster="a", node="n3", instance="a3"}', values: "1x20" }
       - { series: 'up{job="concord", cluster="a", node="n4", instance="a4"}', values: "0x20" }
       - { series: 'up{job="concord", cluster="a", node="n5", instance="a5"}', values: "0x20" }
-      - { series: 'concord_version_info{job="concord", cluster="a", node="n1", instance="a1", version="0.3.0"}', values: "1x20" }
+      - { series: 'concord_version_info{job="concord", cluster="a", node="n1", instance="a1", version="0.9.0"}', values: "1x20" }
       - { series: 'concord_leads{job="concord", cluster="a", node="n1", instance="a1", group="c"}', values: "1x20" }
       - { series: 'concord_has_leader{job="concord", cluster="a", node="n1", instance="a1", group="c"}', values: "1x20" }
       - { series: 'concord_voters_to_spare{job="concord", cluster="a", node="n1", instance="a1", group="c"}', values: "0x20" }
@@ -211,14 +197,14 @@ tests:
       - { series: 'up{job="concord", cluster="a", node="n2", instance="a2"}', values: "0x20" }
       - { series: 'up{job="concord", cluster="a", node="n3", instance="a3"}', values: "0x20" }
       - { series: 'up{job="concord", cluster="a", node="n4", instance="a4"}', values: "0x20" }
-      - { series: 'concord_version_info{job="concord", cluster="a", node="n1", instance="a1", version="0.3.0"}', values: "1x20" }
+      - { series: 'concord_version_info{job="concord", cluster="a", node="n1", instance="a1", version="0.9.0"}', values: "1x20" }
       - { series: 'concord_leads{job="concord", cluster="a", node="n1", instance="a1", group="s0"}', values: "0x20" }
       - { series: 'concord_voters_to_spare{job="concord", cluster="a", node="n1", instance="a1", group="s0"}', values: "-1x20" }
       - { series: 'up{job="concord", cluster="b", node="n1", instance="b1"}', values: "1x20" }
       - { series: 'up{job="concord", cluster="b", node="n2", instance="b2"}', values: "0x20" }
       - { series: 'up{job="concord", cluster="b", node="n3", instance="b3"}', values: "0x20" }
       - { series: 'up{job="concord", cluster="b", node="n4", instance="b4"}', values: "0x20" }
-      - { series: 'concord_version_info{job="concord", cluster="b", node="n1", instance="b1", version="0.3.0"}', values: "1x20" }
+      - { series: 'concord_version_info{job="concord", cluster="b", node="n1", instance="b1", version="0.9.0"}', values: "1x20" }
       - { series: 'concord_leads{job="concord", cluster="b", node="n1", instance="b1", group="s0"}', values: "0x20" }
       - { series: 'concord_has_leader{job="concord", cluster="b", node="n1", instance="b1", group="s0"}', values: "0x20" }
     promql_expr_test:
@@ -430,16 +416,13 @@ tests:
         eval_time: 100m
         exp_samples: []
 
-  - name: versions stay mixed within a cluster, also with release 0.2.0
+  - name: versions stay mixed within a cluster
     interval: 4m
     input_series:
-      - { series: 'concord_version_info{job="concord", cluster="a", node="n1", instance="a1", version="0.3.0"}', values: "1x50" }
-      - { series: 'concord_version_info{job="concord", cluster="a", node="n2", instance="a2", version="0.4.0"}', values: "1x50" }
-      - { series: 'concord_version_info{job="concord", cluster="b", node="n1", instance="b1", version="0.3.0"}', values: "1x50" }
-      - { series: 'concord_up{job="concord", cluster="b", node="n1", instance="b1"}', values: "1x50" }
-      - { series: 'concord_up{job="concord", cluster="b", node="n2", instance="b2"}', values: "1x50" }
-      - { series: 'concord_up{job="concord", cluster="c", node="n1", instance="c1"}', values: "1x50" }
-      - { series: 'concord_version_info{job="concord", cluster="c", node="n1", instance="c1", version="0.4.0"}', values: "1x50" }
+      - { series: 'concord_version_info{job="concord", cluster="a", node="n1", instance="a1", version="0.9.0"}', values: "1x50" }
+      - { series: 'concord_version_info{job="concord", cluster="a", node="n2", instance="a2", version="0.10.0"}', values: "1x50" }
+      - { series: 'concord_version_info{job="concord", cluster="b", node="n1", instance="b1", version="0.9.0"}', values: "1x50" }
+      - { series: 'concord_version_info{job="concord", cluster="c", node="n1", instance="c1", version="0.10.0"}', values: "1x50" }
     promql_expr_test:
       - expr: 'count by (alertname, cluster) (ALERTS{alertstate="firing"})'
         eval_time: 1h
@@ -448,7 +431,6 @@ tests:
         eval_time: 3h
         exp_samples:
           - { labels: '{alertname="ConcordMixedVersions", cluster="a"}', value: 1 }
-          - { labels: '{alertname="ConcordMixedVersions", cluster="b"}', value: 1 }
 
   - name: what a node complains of
     interval: 15s

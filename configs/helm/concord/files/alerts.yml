@@ -16,19 +16,13 @@ groups:
             Prometheus and the nodes. Otherwise start the nodes: the cluster resumes with all acknowledged data as soon
             as a majority is up.
 
-      # A leader that cannot be scraped may still be working, so the other nodes must confirm the loss. Release 0.2.0 has no
-      # concord_has_leader; the last two alternatives cover it.
+      # A leader that cannot be scraped may still be working, so the other nodes must confirm the loss.
       - alert: ConcordGroupWithoutLeader
         expr: >-
           count by (cluster) (
             max by (cluster, group) (concord_leads{job="concord"}) == 0
             unless on (cluster, group) concord_has_leader{job="concord"} == 1
-            and on (cluster, group) (
-              concord_has_leader{job="concord"} == 0
-              or max by (cluster, group) (concord_voters_to_spare{job="concord"} unless on (cluster, instance) concord_version_info{job="concord"}) < 0
-              or (concord_leads{job="concord"} unless on (cluster, instance) concord_version_info{job="concord"})
-                and on (cluster) min by (cluster) (up{job="concord"}) == 1
-            )
+            and on (cluster, group) concord_has_leader{job="concord"} == 0
           )
         for: 30s
         labels: { severity: critical }
@@ -299,11 +293,10 @@ groups:
           description: >-
             Run concord backup FILE daily, and keep the file on another machine.
 
-      # Nodes of release 0.2.0 have no concord_version_info. They count as one more version.
       - alert: ConcordMixedVersions
         expr: >-
           count by (cluster) (
-            count by (cluster, version) (concord_version_info{job="concord"} or on (cluster, instance) concord_up{job="concord"})
+            count by (cluster, version) (concord_version_info{job="concord"})
           ) > 1
         for: 2h
         labels: { severity: warning }
