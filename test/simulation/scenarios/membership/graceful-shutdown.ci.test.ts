@@ -69,6 +69,22 @@ describe('graceful shutdown of a node', () => {
     expect(await cluster.result(client.cache().get('key-19999'))).to.equal(19_999);
   });
 
+  it('has a successor without an election timeout if it exits while the votes cross a slow network', async () => {
+    cluster = new SimulatedCluster(1, { raft: { election_ms: 60_000, heartbeat_ms: 100 } });
+    cluster.start(...cluster.ids);
+    await makeLeader(cluster, 'n1', 'c', 's0');
+    client = await cluster.result(cluster.client('a'));
+    await cluster.result(client.cache({ durability: 'memory' }).set('key', 1, { node: 'n1' }));
+    await cluster.advance(5000);
+    const delay_ms = 250;
+    cluster.network.delay_ms = { min: delay_ms, spread: 0 };
+    await stopAndWait('n1');
+    // The node exits once it has stepped down, which is before its successor has received the votes.
+    await cluster.advance(2 * delay_ms);
+    expect([leaderOf(cluster, 'c'), leaderOf(cluster, 's0')], 'both groups have a new leader').to.not.include('');
+    expect(await cluster.result(client.cache().get('key'))).to.equal(1);
+  });
+
   it('disconnects its clients without waiting for its files to close', async () => {
     await setUp();
     await cluster.until(() => client.members.every(({ connected }) => connected), STEP_TIMEOUT_MS);
