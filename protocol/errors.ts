@@ -47,7 +47,7 @@ export const CODES = {
   VERSION: defineCode(
     true,
     'The two sides of the connection run incompatible releases.',
-    'Each release works only with the previous and the next one. See "Upgrading" in node/docs/maintenance.md.',
+    'Each release works only with the previous and the next one. See "Rolling upgrade" in node/docs/maintenance.md.',
   ),
   WRONG_CLUSTER: defineCode(
     true,

@@ -346,8 +346,7 @@ export class NodeNetwork {
     if (login === null && this.clients.isNode(id)) return 'node';
     const purpose = findClaim(features, 'purpose');
     if (purpose !== null) return purpose === 'operator' || purpose === 'keepalive' ? purpose : 'application';
-    // The CLI of release 0.8.0 states no purpose, but it is the only client that names its operating system user.
-    return socket.certified || findClaim(features, 'os_user') !== null ? 'operator' : 'application';
+    return socket.certified ? 'operator' : 'application';
   }
 
   /** A proxied connection also occupies the proxy's reserve, so both nodes must have room. */

@@ -37,11 +37,11 @@ const limits = {
   ),
   completed_body_bytes_max: limit(
     65_536,
-    'Size of a body that is retained after its job has completed, in the replay of log entries from before release 0.5.0.',
+    'Size of a body that is retained after its job has completed, in the replay of log entries from before release 0.4.0.',
   ),
   completed_bodies_bytes_max: limit(
     64 << 20,
-    'Total size of the retained bodies of completed jobs in a shard, counting only bodies over 512 bytes, in the replay of log entries from before release 0.5.0. At the limit, the oldest of these bodies are dropped.',
+    'Total size of the retained bodies of completed jobs in a shard, counting only bodies over 512 bytes, in the replay of log entries from before release 0.4.0. At the limit, the oldest of these bodies are dropped.',
   ),
   job_attributes_max: limit(64, 'Named attributes of one job in a `queue.get` response.'),
 };

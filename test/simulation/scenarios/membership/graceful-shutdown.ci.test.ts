@@ -79,7 +79,7 @@ describe('graceful shutdown of a node', () => {
     const delay_ms = 250;
     cluster.network.delay_ms = { min: delay_ms, spread: 0 };
     await stopAndWait('n1');
-    // The request to campaign, the request for votes and the votes each cross the network once, and need no old leader.
+    // The node exits once it has stepped down. Its successor then needs three trips: the votes, and its first commit.
     await cluster.advance(4 * delay_ms);
     expect([leaderOf(cluster, 'c'), leaderOf(cluster, 's0')], 'both groups have a new leader').to.not.include('');
     expect(await cluster.result(client.cache().get('key'))).to.equal(1);

@@ -98,7 +98,6 @@ describe('a node at its connection limit', () => {
     await fillAll(admitted(), KEEPALIVE);
     expect(await open('n1', OPERATOR, 1)).to.equal(1);
     expect(await open('n1', { ...OPERATOR, to: 'n2' }, 1), 'through a proxy').to.equal(1);
-    expect(await open('n1', { features: ['os_user:root'] }, 1), 'the CLI of release 0.8.0').to.equal(1);
     expect(await open('n1', { features: ['os_user:root', 'purpose:application'] }, 1), 'with-lock').to.equal(0);
   });
 

@@ -18,7 +18,7 @@ type Respond = (
 function createRequester(respond: Respond) {
   const notices: string[] = [];
   const admin = async (_: string, argument: unknown, { node, signal, timeout_ms = 0 }: CallOptions = {}) => {
-    const { after_ms = 0, value = null } = respond(argument as Record<string, unknown>, node);
+    const { after_ms = 0, value = { lacks_space: false } } = respond(argument as Record<string, unknown>, node);
     await sleep(Math.min(after_ms, timeout_ms), undefined, { signal });
     if (after_ms > timeout_ms) throw new ConcordError('TIMEOUT');
     return { node: 'n1', value } as CallResponse;
