@@ -37,6 +37,7 @@ export const LAYERS = {
   ],
   'node/services/queues': [
     'bullmq',
+    'restore',
     'extensions diagnosis',
     '*',
     'superseded',

@@ -342,7 +342,7 @@ function errorCodeOf(error: Error): string {
 }
 
 const [command, ...args] = process.argv.slice(2);
-if (command === 'recover' || command === 'verify-backup')
+if (command === 'recover' || command === 'verify-backup' || command === 'export-backup')
   void import('./recover/commands.js').then(({ runOfflineCommand }) => runOfflineCommand(command, args));
 else if (command === 'setup') import('./setup/setup.js').then(({ setUp }) => setUp(args, main)).catch(exitWithError);
 else if (command === 'reset')

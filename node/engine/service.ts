@@ -229,6 +229,8 @@ export interface GroupService<D extends ServiceDeclaration = ServiceDeclaration>
   readonly changes?: ChangeFeed;
   /** Applies an entry that a leader generated. Returns false if the entry is for another service. Never throws. */
   applyInternalEntry?(entry: InternalEntry, at: Position, effects: Effects): boolean;
+  /** Returns the rejection of a command for any service that must not run in the present state. */
+  screen?(command: ProposedCommand): Outcome | undefined;
   /** Predicts the recalls that a proposed command will cause, so that they can be sent before it is committed. */
   predictNotices?(command: ProposedCommand): readonly CacheNotice[];
   /** Predicts the worker that a proposed command will notify of a job, so that its fetch can share the commit. */

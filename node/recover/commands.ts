@@ -1,25 +1,34 @@
-/** The offline subcommands of `concord-node`: `recover`, and `verify-backup` for `concord backup --verify`. */
+/** The offline subcommands of `concord-node`: `recover`, and those that `concord backup --verify` and `concord restore` run. */
+
 import { mkdtempSync, rmSync } from 'node:fs';
 import { constants } from 'node:os';
 import { join } from 'node:path';
+import { promisify } from 'node:util';
 import { Command } from 'commander';
 import { describeMissingFiles } from '../../protocol/backup/backup-chunks.js';
+import type { RestoreFailure } from '../../protocol/backup/backup-format.js';
+import type { ExportMessage } from '../../protocol/backup/export-stream.js';
+import { encode } from '../../protocol/encoding/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { shellQuotePath } from '../../protocol/util/shell-quote.js';
+import { FrameWriter } from '../../protocol/wire/frame.js';
 import { type FileError, isOutOfSpace } from '../environment/callbacks.js';
 import { usageError } from '../startup/load-identity.js';
 import { createScratchEnvironment } from '../startup/real-environment.js';
 import { ArchiveOutput } from './archive-output.js';
+import { exportBackup } from './backup-export.js';
 import { ClusterRecovery, type ReplayedGroup } from './cluster-recovery.js';
 import { trialRestore } from './trial-restore.js';
 
 const EXIT_FAILED = 1;
 const EXIT_USAGE = 2;
+const OUTPUT_BATCH_BYTES = 64 << 10;
+const COMMANDS = { recover: recoverCluster, 'verify-backup': verifyBackup, 'export-backup': exportSelection };
 
 /** Runs the subcommand and sets the exit code. Never rejects. */
-export async function runOfflineCommand(command: 'recover' | 'verify-backup', args: readonly string[]): Promise<void> {
+export async function runOfflineCommand(command: keyof typeof COMMANDS, args: readonly string[]): Promise<void> {
   try {
-    await (command === 'recover' ? recoverCluster(args) : verifyBackup(args));
+    await COMMANDS[command](args);
   } catch (error) {
     process.stderr.write(`concord-node ${command}: ${(error as Error).message}\n`);
     process.exitCode = error instanceof ConcordError && error.code === 'USAGE' ? EXIT_USAGE : EXIT_FAILED;
@@ -80,11 +89,41 @@ async function verifyBackup(args: readonly string[]): Promise<void> {
   try {
     print(await trialRestore(createScratchEnvironment(), from, data));
   } catch (error) {
-    const details =
-      error instanceof ConcordError ? error.details : isOutOfSpace(error as FileError) && { cause: 'space' };
-    print({ problem: (error as Error).message, ...details });
+    print(toFailure(error));
     throw error;
   }
+}
+
+/** Prints the selected data of a backup as frames, each with an `ExportMessage`. */
+async function exportSelection(args: readonly string[]): Promise<void> {
+  const program = new Command('concord-node export-backup')
+    .description('Read selected data from a backup. Use `concord restore`, which runs this command.')
+    .argument('<file>', 'the backup; - for standard input')
+    .argument('<directory>', 'an empty directory to restore into')
+    .argument('<selection>', 'the patterns of each kind, as JSON');
+  const [from = '', parent = '', selection = ''] = parseArguments(program, args).args;
+  // If the parent is killed, only this process can delete the data. A further directory keeps a wrong argument safe.
+  const data = createScratchDirectory(parent);
+  const frames = new FrameWriter();
+  const flush = promisify((done: (error?: Error | null) => void) => process.stdout.write(frames.take() ?? '', done));
+  process.stdout.on('error', () => {});
+  try {
+    for await (const message of exportBackup(createScratchEnvironment(), from, data, JSON.parse(selection))) {
+      frames.add(encode(message));
+      if (frames.bytes >= OUTPUT_BATCH_BYTES || message[0] === 'summary') await flush();
+    }
+  } catch (error) {
+    frames.add(encode(['failure', toFailure(error)] satisfies ExportMessage));
+    throw error;
+  } finally {
+    await flush();
+  }
+}
+
+function toFailure(error: unknown): RestoreFailure {
+  const details =
+    error instanceof ConcordError ? error.details : isOutOfSpace(error as FileError) && { cause: 'space' as const };
+  return { problem: (error as Error).message, ...details };
 }
 
 function parseArguments(program: Command, args: readonly string[]): Command {

@@ -10,15 +10,20 @@ import type { StateStore } from '../environment/state-store.js';
 import { errorText } from '../replicas/stop.js';
 import { hashToString } from '../services/files/rows.js';
 import { fromCallbackNonNull } from '../startup/join.js';
-import { restoreBackup } from '../startup/restore-backup.js';
+import { type RestoreResult, restoreBackup } from '../startup/restore-backup.js';
 import { type CheckpointMetadata, readCheckpointMetadata } from '../storage/checkpoint-metadata.js';
 import { ChunkReader } from './chunk-reader.js';
 import { OfflineStateMachine } from './offline-machine.js';
 
-/** `data` must be an empty directory, which the caller deletes afterwards. @throws ConcordError LOCAL_FILE */
-export async function trialRestore(env: Environment, from: string, data: string): Promise<BackupContents> {
+export async function restoreToScratch(env: Environment, from: string, data: string): Promise<RestoreResult> {
   const result = await restoreBackup(env, { id: 'n1', cluster: 'trial', advertisedAddress: '127.0.0.1:1', data, from });
   if (result === null) throw new ConcordError('LOCAL_FILE', `${data} is not empty`);
+  return result;
+}
+
+/** `data` must be an empty directory, which the caller deletes afterwards. @throws ConcordError LOCAL_FILE */
+export async function trialRestore(env: Environment, from: string, data: string): Promise<BackupContents> {
+  const result = await restoreToScratch(env, from, data);
   const store = await fromCallbackNonNull<StateStore>((done) => env.stores.open(`${data}/base`, done));
   try {
     const checkpoints = readCheckpointMetadata(store);

@@ -2,7 +2,7 @@
  * The archive for a restore, which reads it twice: to verify it and to write its contents. A pipe can be read only
  * once, so the first pass copies it to an unlinked file, which cannot outlive the process.
  */
-import { randomBytes } from 'node:crypto';
+import { createHash, randomBytes } from 'node:crypto';
 import { type FileHandle, open, unlink } from 'node:fs/promises';
 import {
   ArchiveError,
@@ -21,6 +21,8 @@ export class BackupSource {
   readonly displayName: string;
   /** The size of the backup in bytes, valid once it has been read to the end. */
   bytes = 0;
+  /** The SHA-256 of the backup in hexadecimal, valid once it has been read to the end. */
+  sha256 = '';
   readonly #path: string;
   readonly #spoolDirectory: string;
   /** The backup itself if it is a regular file, and otherwise its temporary copy. Null until it is first read. */
@@ -56,12 +58,15 @@ export class BackupSource {
 
   async *#readBuffers(): AsyncGenerator<Buffer, void, undefined> {
     this.bytes = 0;
+    const hash = this.sha256 === '' ? createHash('sha256') : undefined;
     for await (const buffer of this.#seekableFile === null
       ? this.#readFirstPass()
       : readFileBuffers(this.#seekableFile, 0)) {
       this.bytes += buffer.length;
+      hash?.update(buffer);
       yield buffer;
     }
+    this.sha256 = hash?.digest('hex') ?? this.sha256;
   }
 
   async *#readFirstPass(): AsyncGenerator<Buffer, void, undefined> {

@@ -78,6 +78,7 @@ export interface RestoreResult {
   /** The name that the secrets of the restored users expect in a certificate, or '' if the backup has none. */
   readonly tlsName: string;
   readonly bytes: number;
+  readonly sha256: string;
 }
 
 /** Describes a completed restore for the operator, including missing shards, missing files and restored users. */
@@ -132,7 +133,7 @@ export async function restoreBackup(env: Environment, options: RestoreOptions): 
     await fromCallback<void>((done) => writeIdentity(files, data, identity, done));
     const { missingFiles } = contents;
     const { missingShards, date, tlsName } = summary;
-    return { users, missingShards, missingFiles, date, tlsName, bytes: source.bytes };
+    return { users, missingShards, missingFiles, date, tlsName, bytes: source.bytes, sha256: source.sha256 };
   } finally {
     await source.close();
   }

@@ -36,6 +36,7 @@ import { JobService } from '../services/queues/extensions/jobs.js';
 import { ScheduleService } from '../services/queues/extensions/schedule-service.js';
 import { QueueThrottleService } from '../services/queues/extensions/throttle-service.js';
 import { ShardQueueService } from '../services/queues/queues.js';
+import { QueueRestoreService } from '../services/queues/restore/restore-service.js';
 import { type SemaphoreLimits, SemaphoreService } from '../services/semaphores/semaphores.js';
 import { SessionService } from '../services/sessions/sessions.js';
 import { TransactionService } from '../services/transactions/transaction-service.js';
@@ -142,6 +143,7 @@ export function createShardMachine(
       transactions,
       bullmq,
       new JobChunkService(queues.lifecycle),
+      new QueueRestoreService(queues),
     ],
     undefined,
     limits.lanes,

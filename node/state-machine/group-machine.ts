@@ -99,6 +99,7 @@ export class GroupMachine {
   readonly #reservations: Reservations | undefined;
   readonly #chunkReaders: GroupService['chunkReaders'];
   readonly #wakingService: GroupService | undefined;
+  readonly #screeningService: GroupService | undefined;
   /** Defined only in group `c`, which stores the sessions. */
   readonly #sessionService: SessionService | undefined;
   readonly #lanes: Lanes;
@@ -141,6 +142,7 @@ export class GroupMachine {
     this.#reservations = services.find(({ reservations }) => reservations !== undefined)?.reservations;
     this.#chunkReaders = services.find(({ chunkReaders }) => chunkReaders !== undefined)?.chunkReaders;
     this.#wakingService = services.find(({ predictWakeup }) => predictWakeup !== undefined);
+    this.#screeningService = services.find(({ screen }) => screen !== undefined);
     this.#sessionService = sessionTable;
     this.#lanes = new Lanes(tables, limits, () => this.rules.version);
     this.fences = fences;
@@ -567,6 +569,8 @@ export class GroupMachine {
     const { since = 1, kind = 'command', isUnlogged } = this.#operations.find(envelope.operation) ?? {};
     if (isUnlogged) return rejection('UNKNOWN_COMMAND');
     if (at.version !== undefined && since > at.version) return rejection('UNKNOWN_COMMAND');
+    const refusal = this.#screeningService?.screen?.(envelope);
+    if (refusal !== undefined) return refusal;
     // Fenced reads go through the log like writes: a value read before the token is recorded could still change.
     // The dispatcher passes the envelope to command handlers without a type check.
     const command: Command = envelope;

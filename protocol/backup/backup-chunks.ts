@@ -96,6 +96,12 @@ export async function findMissingContents(files: readonly FileRoot[], read: Read
   return collector.missing;
 }
 
+/** Returns the hashes of the chunks that hold a file's bytes, in order. The file must not be missing. */
+export async function listFileChunks(root: Buffer, size: number, read: ReadChunk): Promise<Buffer[]> {
+  const hashes = size > CHUNK_BYTES ? ((await read(root, true)) as Buffer) : root;
+  return Array.from({ length: countChunks(size) }, (_, i) => hashes.subarray(i * HASH_BYTES, (i + 1) * HASH_BYTES));
+}
+
 export function describeMissingFiles(count: number): string {
   return `the contents of ${count} ${count === 1 ? 'file' : 'files'}`;
 }

@@ -7,6 +7,7 @@ import type { QueueFacts } from './services/queues/queue-diagnosis.js';
  * A `running` job is in flight, and can still be in its worker's prefetch buffer. `stalled` is an expired BullMQ lock.
  */
 export type Cause =
+  | 'restoring'
   | 'paused'
   | 'rate'
   | 'concurrency'
@@ -40,6 +41,8 @@ export interface Finding {
 export function diagnose(facts: QueueFacts, subject: 'queue' | 'job'): [Finding, ...Finding[]] {
   const { state } = facts;
   const pause = findings('queue', { paused: facts.paused ?? facts.paused_ms });
+  // The jobs of a partial queue can lack their flows, so no other cause is certain.
+  if (facts.restoring) return [{ cause: 'restoring', scope: 'queue' }];
   let all: Finding[];
   if (state === 'ready' || state === 'delayed' || state === 'blocked') {
     const own = ownCauses(facts);

@@ -19,6 +19,7 @@ export class LastBackup implements GroupService<typeof BACKUP_SERVICE> {
       this.#table.put(BACKUP_TIME_KEY, time);
       return result(encode(time));
     },
+    'backup.restore': () => result(encode(true)),
   };
 
   constructor(tables: Tables) {

@@ -91,6 +91,15 @@ export class KeyStore {
     for (const [key, entry] of this.#table.scan(after < from ? from : after)) if (key !== after) yield [key, entry];
   }
 
+  /** Yields all keys and values in the order of their storage, which reads each page of values once and caches none. */
+  *entries(): Iterable<readonly [key: string, value: Buffer]> {
+    for (const page of this.#values.find('')?.backlogOf(PRIORITY.normal)?.pages ?? [])
+      for (const [, body] of page.messages()) {
+        const end = 2 + body.readUInt16BE();
+        yield [body.toString('utf8', 2, end), body.subarray(end)];
+      }
+  }
+
   /** Returns the key's version or, if it has no row, the highest version that it can have had. */
   versionOf(key: string): number {
     return (

@@ -142,7 +142,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
   readonly #onVersionDeleted: OnVersionDeleted;
   readonly #replication: ReplicationPolicy;
   readonly handlers: Handlers<typeof FILE_SERVICE> = {
-    'file.put': (put, _command, at) => this.#put(put, at, this.#descriptionOf(expectedVersion(put.condition) ?? 0)),
+    'file.put': (put, _command, at) => this.#put(put, at, this.descriptionOf(expectedVersion(put.condition) ?? 0)),
     'file.describe': ({ put, description }, _command, at) =>
       this.#put(PUT_PARAMS.toFields(put), at, encodeDescription(description)),
     'file.remove': (argument, _command, at) => this.#remove(argument, at),
@@ -155,7 +155,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
       fileAt: (path) => this.#fileAt(path),
       scan: (from) => this.#fileByPath.scan(from),
       hasExpired: (file) => this.#hasExpired(file),
-      descriptionOf: (number) => decodeDescription(this.#descriptionOf(number)),
+      descriptionOf: (number) => decodeDescription(this.descriptionOf(number)),
       nodesWith: (version) => this.nodesWith(version),
       membersExcept: (nodes) => this.#membersExcept(nodes),
     }),
@@ -457,7 +457,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
         ? undefined
         : rejectAtLimit(`${described_max} file versions with a content type or metadata`, 'upgrade all nodes');
     const displaced = this.#fileByPath.get(path)?.versions.slice(versions_max - 1) ?? [];
-    const growth = displaced.reduce((sum, { number }) => sum - this.#descriptionOf(number).length, description.length);
+    const growth = displaced.reduce((sum, { number }) => sum - this.descriptionOf(number).length, description.length);
     if (growth <= 0 || this.#descriptionBytes.value + growth <= description_bytes_max) return undefined;
     return rejectAtLimit(
       `${description_bytes_max} bytes of content types and metadata in all file versions`,
@@ -468,7 +468,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
   /** Before `RULES_V9`, the description of a copied version is accepted even at the limit. */
   #checkCopyRoom(path: string, version: VersionRow, at: Position): Outcome | undefined {
     if (at.rulesVersion < RULES_V9) return undefined;
-    return this.#checkDescriptionRoom(path, this.#descriptionOf(version.number), at);
+    return this.#checkDescriptionRoom(path, this.descriptionOf(version.number), at);
   }
 
   #checkCondition(path: string, condition: VersionCondition): Outcome | undefined {
@@ -500,7 +500,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
   /** Creates a new file version with the same contents and description. */
   #copyVersion(version: VersionRow, path: string, at: Position): VersionRow {
     const number = this.#nextChangeNumber();
-    this.#setDescription(number, this.#descriptionOf(version.number));
+    this.#setDescription(number, this.descriptionOf(version.number));
     const nodes = this.nodesWith(version).join(' ');
     return { ...version, number, createdAt: at.date, modifiedAt: this.#nextDateOf(path, at), nodes };
   }
@@ -511,7 +511,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
   }
 
   /** Returns a version's encoded description, or '' if it has none. */
-  #descriptionOf(number: number): string {
+  descriptionOf(number: number): string {
     return this.#descriptionByVersion.get(number) ?? '';
   }
 

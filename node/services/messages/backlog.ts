@@ -62,11 +62,11 @@ export class Backlog {
     this.#adjustCounts(1, body.length);
   }
 
-  /** Adds a message with any ID that the backlog does not have. Unlike `append`, it copies up to one page. */
+  /** Adds a message with any ID that the backlog does not have. Unless the ID is the highest, it copies up to one page. */
   insert(id: number, body: Buffer, record: StateRecord): void {
     const pageIndex = this.#pageIndexOf(id);
     const page = this.pages[pageIndex];
-    if (page === undefined) {
+    if (page === undefined || (page === this.pages.at(-1) && page.isBefore(id))) {
       this.append(id, body, record);
       return;
     }

@@ -134,6 +134,12 @@ export class MessagePage implements PageSource {
     this.#markDirty();
   }
 
+  /** True if `id` is higher than the ID of each slot, including those of removed messages. */
+  isBefore(id: number): boolean {
+    const { slotCount } = this.index;
+    return slotCount > 0 && this.idAt(slotCount - 1) < id;
+  }
+
   /** Returns the slot of the first ready message without a partition, which must exist. */
   firstReadySlot(): number {
     return this.#readyCursor;

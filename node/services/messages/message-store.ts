@@ -47,6 +47,8 @@ export class MessageStore implements RowStore {
   readonly #keepsAllBodies: boolean;
   readonly #context: StoreContext<MessagePage, Backlog>;
   readonly #queuesByName = new Map<string, MessageQueue>();
+  /** The queues whose message timers do not fire. */
+  readonly suspendedQueues = new Set<string>();
   /** The pages that the current checkpoint must write, sorted by key. */
   #checkpointPages: readonly MessagePage[] | undefined;
   #nextPageToWrite = 0;
@@ -100,6 +102,14 @@ export class MessageStore implements RowStore {
 
   get time(): number {
     return this.#context.now;
+  }
+
+  /** A suspended queue must have no message in flight. */
+  setSuspended(queue: string, isSuspended: boolean): void {
+    if (isSuspended) this.suspendedQueues.add(queue);
+    else if (this.suspendedQueues.delete(queue))
+      for (const { pages } of this.find(queue)?.backlogs() ?? [])
+        for (const page of pages) if (page.index.hasTimes) page.setTimer(TIMER_CLOCKS.wall, 1);
   }
 
   /** A lower bound of the time at which the next message timer on `clock` is due. */
@@ -287,7 +297,9 @@ export class MessageStore implements RowStore {
       if (first === undefined) return undefined;
       const [[timerTime], page] = first;
       if (timerTime > now) return undefined;
-      const slot = page.earliestDueSlot(clock);
+      const isSuspended =
+        this.suspendedQueues.size > 0 && this.suspendedQueues.has(parseBacklogName(page.backlogName).queue);
+      const slot = isSuspended ? -1 : page.earliestDueSlot(clock);
       const due = slot === -1 ? Number.POSITIVE_INFINITY : page.dueAt(slot);
       // Acknowledgements do not update a page's timer, so the timer can be too early and is corrected here.
       if (due !== timerTime) page.setTimer(clock, due);

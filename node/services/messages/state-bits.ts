@@ -79,6 +79,10 @@ export function incrementFailures(bits: number): number {
   return failuresOf(bits) < FAILURES_MAX ? bits + (1 << STATE_WIDTH) : bits;
 }
 
+export function withFailures(bits: number, count: number): number {
+  return resetFailures(bits) + (Math.min(count, FAILURES_MAX) << STATE_WIDTH);
+}
+
 export function resetFailures(bits: number): number {
   return bits - (failuresOf(bits) << STATE_WIDTH);
 }

@@ -51,9 +51,9 @@ export function toPairs<P extends readonly [string, unknown]>(values: ValuesByNa
 }
 
 /** Unlike nested `either` fields, this field finds the type by name, and reports the error of that type. */
-export function namedValues<T extends FieldTable>(table: T, length_max: number): Field<NamedValue<T>[]> {
+export function namedValue<T extends FieldTable>(table: T): Field<NamedValue<T>> {
   const pairs = new Map(Object.entries(table).map(([name, value]) => [name, tuple(oneOf(name), value)]));
-  const pair: Field<NamedValue<T>> = {
+  return {
     typeName: '[name, value]',
     shape: { kind: 'either', items: [...pairs.values()] },
     check(value) {
@@ -62,5 +62,8 @@ export function namedValues<T extends FieldTable>(table: T, length_max: number):
       return field.check(value) as NamedValue<T>;
     },
   };
-  return list(pair, length_max);
+}
+
+export function namedValues<T extends FieldTable>(table: T, length_max: number): Field<NamedValue<T>[]> {
+  return list(namedValue(table), length_max);
 }

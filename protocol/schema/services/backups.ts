@@ -1,11 +1,18 @@
 /** Declares the backup service. It replicates the time of the last complete backup, so every node can report it. */
 
-import { named, u53 } from '../../encoding/fields.js';
-import { identifier } from '../primitives/bounds.js';
+import { flag, named, text, u53 } from '../../encoding/fields.js';
+import { identifier, ranged } from '../primitives/bounds.js';
 import { gauge } from '../primitives/metric.js';
 import { param, params } from '../primitives/params.js';
-import { BACKUP_ACCESS } from '../primitives/permissions.js';
+import { BACKUP_ACCESS, OPERATE_ACCESS } from '../primitives/permissions.js';
 import { command } from './service.js';
+
+export const SELECTION_LENGTH_MAX = 1024;
+export const ARCHIVE = param(
+  'archive',
+  ranged('archive', text(64), 1, 64),
+  'the SHA-256 of the backup, in hexadecimal',
+);
 
 export const BACKUP_SERVICE = {
   home: 'c',
@@ -26,6 +33,15 @@ export const BACKUP_SERVICE = {
       description:
         "Records the time at which a complete backup was written. Result: the recorded time. If the cluster knows the wall-clock time, it records its own time instead of the client's.",
       text: () => 'backup completed',
+    }),
+    'backup.restore': command(248, {
+      since: 10,
+      needs: OPERATE_ACCESS,
+      argument: params(ARCHIVE, param('selection', text(SELECTION_LENGTH_MAX), 'the flags that select the data')),
+      result: flag,
+      description:
+        'Records in the audit log that the caller begins to copy data from a backup, and changes nothing. Result: true.',
+      text: ({ archive, selection }) => `restore ${archive} ${selection}`,
     }),
   },
 } as const;

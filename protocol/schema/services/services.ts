@@ -19,6 +19,7 @@ import { JOB_UPDATE_SERVICE } from './queues/job-updates.js';
 import { JOB_SERVICE } from './queues/jobs.js';
 import { QUEUE_BATCH_SERVICE } from './queues/queue-batches.js';
 import { QUEUE_DIAGNOSIS_SERVICE } from './queues/queue-diagnosis.js';
+import { QUEUE_RESTORE_SERVICE } from './queues/queue-restore.js';
 import { QUEUE_THROTTLE_SERVICE } from './queues/queue-throttles.js';
 import { QUEUE_SERVICE } from './queues/queues.js';
 import { SCHEDULE_SERVICE } from './queues/schedules.js';
@@ -42,6 +43,7 @@ export const SERVICES = [
   JOB_UPDATE_SERVICE,
   JOB_CHUNK_SERVICE,
   BULLMQ_SERVICE,
+  QUEUE_RESTORE_SERVICE,
   LOCK_SERVICE,
   HOLDER_SERVICE,
   ELECTION_SERVICE,

@@ -94,7 +94,7 @@ export function restoreChild(
   flows.open.restore(
     parent,
     { queue, id: isLinked ? id : 0, key, status, standing, result, error: '' },
-    fields.parent?.[2] ?? 'wait',
+    isLinked ? (fields.parent?.[2] ?? 'wait') : undefined,
     failsParent && standing === 'failed',
   );
   if (fields.expected) flows.open.expect(parent, -1);

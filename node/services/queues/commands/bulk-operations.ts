@@ -50,6 +50,7 @@ export function emptyPage(lifecycle: MessageLifecycle, belowId: number, context:
   // Released entries deliver first, so they also purge a job that a waiting `queue.dequeue` completes.
   context.serveWaiters(queue);
   const hasMore = next === 0 && lifecycle.retention.purgeCompleted(queue, Number.MAX_SAFE_INTEGER, at).hasMore;
+  lifecycle.restores.onEmptied(queue, next === 0 && !hasMore);
   return encodeResult([count, hasMore ? end : next]);
 }
 

@@ -3,6 +3,7 @@
 import { encode } from '../../../../protocol/encoding/codec.js';
 import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import {
+  isFinalEvent,
   LEGACY_STATES,
   MESSAGE_STATES,
   type MessageState,
@@ -13,7 +14,7 @@ import { matchesGlob } from '../../../engine/glob.js';
 import { PermittedNames } from '../../../engine/listing-scope.js';
 import { isFencedRead, listInSteps } from '../../../engine/listing-steps.js';
 import { listAllOrReject, ResponsePage } from '../../../engine/paging.js';
-import { RULES_V4, RULES_V7 } from '../../../engine/rules.js';
+import { RULES_V4, RULES_V7, RULES_V10 } from '../../../engine/rules.js';
 import { type Instant, type Outcome, result } from '../../../engine/service.js';
 import { compareStrings } from '../../../engine/tables/table-keys.js';
 import type { WaitQueues } from '../../../engine/wait-queues.js';
@@ -81,7 +82,14 @@ export function getJobStatus(
   const lastEvent = lifecycle.events.lastEventOf(queue, id, now.date);
   const [event] = lastEvent ?? [];
   // A redrive before `RULES_V4` recorded no event, so a `dead` event can be out of date.
-  const isOutdated = now.rulesVersion >= RULES_V4 && event === 'dead' && !hasEnded;
+  const isRedriven = now.rulesVersion >= RULES_V4 && event === 'dead' && !hasEnded;
+  // A job from a backup has replaced the one that the event ended.
+  const isRestored =
+    now.rulesVersion >= RULES_V10 &&
+    isFinalEvent(event) &&
+    lifecycle.hasJob(queue, id) &&
+    event !== (location === undefined ? 'completed' : stateNameAt(location));
+  const isOutdated = isRedriven || isRestored;
   return [hasEnded, (isOutdated ? null : lastEvent) ?? retainedEventOf(lifecycle, queue, id, now)];
 }
 
@@ -154,6 +162,26 @@ function workerSessionsOf(lifecycle: MessageLifecycle, waiters: WaitQueues, name
   return [...workers];
 }
 
+/** Returns lists that together name each queue with stored data. Listings before `RULES_V4` were not complete. */
+export function storedQueueNames(
+  lifecycle: MessageLifecycle,
+  schedules: Schedules,
+  isComplete = true,
+): Iterable<string>[] {
+  const { settings, messages, events, retention, rates, queueThrottles } = lifecycle;
+  const sources = [settings.configuredQueues(), Array.from(messages.nonEmptyQueues(), ({ name }) => name)];
+  if (!isComplete) return sources;
+  return [
+    ...sources,
+    schedules.queueNames(),
+    events.retainingQueues(),
+    Array.from(retention.lists.queuesWith('completed').scan(), ([name]) => name),
+    rates.limitedQueues(),
+    queueThrottles.queueNames(),
+    messages.suspendedQueues,
+  ];
+}
+
 /** Returns one row per queue, sorted by name: the name, the fields of `queueStatsRow`, and the blocked count. */
 export function listQueues(
   lifecycle: MessageLifecycle,
@@ -163,19 +191,7 @@ export function listQueues(
   now: Instant,
   scope = PermittedNames.ALL,
 ): Outcome {
-  const sources: Iterable<string>[] = [
-    waiters.names(),
-    lifecycle.settings.configuredQueues(),
-    Array.from(lifecycle.messages.nonEmptyQueues(), ({ name }) => name),
-  ];
-  if (now.rulesVersion >= RULES_V4)
-    sources.push(
-      schedules.queueNames(),
-      lifecycle.events.retainingQueues(),
-      Array.from(lifecycle.retention.lists.queuesWith('completed').scan(), ([name]) => name),
-      lifecycle.rates.limitedQueues(),
-      lifecycle.queueThrottles.queueNames(),
-    );
+  const sources = [waiters.names(), ...storedQueueNames(lifecycle, schedules, now.rulesVersion >= RULES_V4)];
   // The names are copied, because a queue can move from one source to another between two steps.
   const candidates: string[] = [];
   for (const source of sources) for (const name of source) if (name > after) candidates.push(name);

@@ -1,6 +1,7 @@
 /** Computes how many deliveries a queue's limits allow, and handles the confirmation or cancellation of a delivery. */
 
 import { RATE_PERIOD_MS } from '../../../../protocol/schema/services/queues/queue-settings.js';
+import { RULES_V10 } from '../../../engine/rules.js';
 import type { Instant } from '../../../engine/service.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import { isUnconfirmed, STATES, stateOf } from '../../messages/state-bits.js';
@@ -29,15 +30,23 @@ export function canRegain(lifecycle: MessageLifecycle, queue: string, id: number
   return availableConcurrency(lifecycle, queue) > 0 && lifecycle.partitions.canBeInFlight(queue, id);
 }
 
-export function availableConcurrency({ settings, messages }: MessageLifecycle, queue: string): number {
+export function availableConcurrency({ settings, messages, restores }: MessageLifecycle, queue: string): number {
   const { concurrency, paused } = settings.get(queue);
-  return paused ? 0 : concurrency - (messages.find(queue)?.countInState(STATES.taken) ?? 0);
+  return paused || restores.isRestoring(queue)
+    ? 0
+    : concurrency - (messages.find(queue)?.countInState(STATES.taken) ?? 0);
 }
 
 /** Completes a message that needs no acknowledgement, because its session has confirmed its arrival. */
 export function completeOnArrival(lifecycle: MessageLifecycle, queue: string, id: number, at: Instant): void {
   const location = lifecycle.locate(queue, id);
-  if (location !== undefined) lifecycle.complete(queue, location, null, at, { isAcked: false });
+  // The message can have been deleted, and then restored from a backup.
+  if (
+    location === undefined ||
+    (at.rulesVersion >= RULES_V10 && location.page.stateAt(location.slot) !== STATES.reserved)
+  )
+    return;
+  lifecycle.complete(queue, location, null, at, { isAcked: false });
 }
 
 /** True if the worker of `delivery` holds the message, or will hold it once it confirms the delivery. */

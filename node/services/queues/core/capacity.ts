@@ -35,6 +35,7 @@ type ChunkedBodies = Readonly<Record<'unfinished' | 'leased' | 'dead', number>>;
 interface CapacityHost {
   readonly chunks: { readonly usage: { readonly total: ChunkedBodies; of(queue: string): ChunkedBodies } };
   readonly settings: { capacityOf(queue: string): MessageVolume };
+  readonly restores: { refuse(queue: string): Outcome | undefined };
   readonly jobTables: { readonly bytes_max: number; isOverdrawnBy(queue: string): boolean };
 }
 
@@ -116,7 +117,9 @@ export class QueueCapacity {
     pending: MessageVolume,
     admission: Admission,
   ): Outcome | undefined {
-    const { settings, jobTables } = this.#host();
+    const { settings, jobTables, restores } = this.#host();
+    const restoring = restores.refuse(queue);
+    if (restoring !== undefined) return restoring;
     const limit = settings.capacityOf(queue);
     if (volume.bytes > limit.bytes)
       return queueFullError(
@@ -126,15 +129,21 @@ export class QueueCapacity {
     const own = findExcess(this.contentsOf(queue), volume, limit, admission);
     if (own !== undefined)
       return queueFullError(queue, `queue ${queue} is full ${own.explanation}, or raise its setting max_${own.unit}`);
-    const shared = findExcess(
-      this.shardContents,
-      addVolumes(pending, volume),
-      shardCapacityOf(this.#limits),
-      admission,
-    );
-    if (shared !== undefined) return queueFullError(queue, `the shard of queue ${queue} is full ${shared.explanation}`);
+    const shared = this.#checkShard(queue, addVolumes(pending, volume), admission);
+    if (shared !== undefined) return shared;
     const isOverdrawn = admission !== 'redrive' && volume.messages > 0 && jobTables.isOverdrawnBy(queue);
     return isOverdrawn ? jobDataFullError(queue, jobTables.bytes_max) : undefined;
+  }
+
+  /** Ignores the queue's own limit, which can have been lowered after the queue accepted the job. */
+  checkRestore(queue: string, bytes: number, isDead: boolean): Outcome | undefined {
+    const full = this.#checkShard(queue, { messages: 1, bytes }, isDead ? 'handover' : 'add');
+    return full ?? (this.#queueExists(queue) ? undefined : this.checkNewQueue());
+  }
+
+  #checkShard(queue: string, volume: MessageVolume, admission: Admission): Outcome | undefined {
+    const excess = findExcess(this.shardContents, volume, shardCapacityOf(this.#limits), admission);
+    return excess && queueFullError(queue, `the shard of queue ${queue} is full ${excess.explanation}`);
   }
 
   /** Dead letters do not count against the limits once the shard has switched to wall-clock time. */

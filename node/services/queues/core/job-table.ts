@@ -173,6 +173,11 @@ export class JobTable<V> {
     return (this.#rows as PagedIndex<JobKey, V>).first()?.[0];
   }
 
+  /** Yields the rows in key order. The table must not be dense. */
+  scan(from: JobKey): Iterable<readonly [JobKey, V]> {
+    return (this.#rows as PagedIndex<JobKey, V>).scan(from);
+  }
+
   /** Returns the lowest ID of the queue's jobs that have a row. The table must not be dense. */
   firstIdOf(queue: string): number | undefined {
     this.#firstJobs ??= new FirstJobs(this.#rows as PagedIndex<JobKey, V>);

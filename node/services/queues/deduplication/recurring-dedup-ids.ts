@@ -44,6 +44,12 @@ export class RecurringDedupIds {
     return expiresAt === NEVER_EXPIRES ? id : undefined;
   }
 
+  /** Returns the deduplication ID of a recurring message, or ''. */
+  dedupIdOf(queue: string, messageId: number): string {
+    const [row] = this.#byMessage.scan([queue, messageId, ''], [queue, messageId + 1, '']);
+    return row?.[0][2] ?? '';
+  }
+
   add(queue: string, dedupId: string, id: number, expiresAt: number): void {
     this.#table.put([queue, dedupId], [id, expiresAt]);
   }

@@ -241,6 +241,26 @@ export class UniqueJobs implements JobFeature {
     if (this.#lastIds.get([queue, '', key]) === undefined) this.#join(queue, id, '', key, true);
   }
 
+  /** Appends a job from a backup to the list of its key. `latestDue` is the end of its `max_wait_ms`. */
+  restore(queue: string, id: number, group: string, key: string, latestDue: number | null): void {
+    const location = this.#lifecycle.locate(queue, id);
+    if (location === undefined || this.#jobs.get(queue, id) !== undefined) return;
+    if (stateNameAt(location) !== 'dead') this.#join(queue, id, group, key, true);
+    else this.#jobs.put(queue, id, { group, key, isDead: true, previousId: 0, nextId: 0, due: 0 }, true);
+    if (latestDue !== null) this.#latestDueTimes.put(queue, id, latestDue);
+  }
+
+  /** If the job is the first existing one of its key, or is dead, yields it and its successors. */
+  *listFrom(
+    queue: string,
+    firstId: number,
+  ): Iterable<readonly [id: number, key: string, latestDue: number | undefined]> {
+    const first = this.#jobs.get(queue, firstId);
+    if (first === undefined || this.#lifecycle.locate(queue, first.previousId) !== undefined) return;
+    for (let id = firstId; id !== 0; id = this.#rowOf(queue, id).nextId)
+      yield [id, first.key, this.#latestDueTimes.get(queue, id)];
+  }
+
   /** Makes a job that still exists an ordinary job. */
   freeKey(queue: string, id: number): void {
     const { due } = this.#jobs.get(queue, id) ?? {};

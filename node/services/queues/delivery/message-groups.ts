@@ -65,6 +65,10 @@ export class MessageGroups implements JobFeature {
     this.#members.observe(([queue, id], previous, member) => this.#updateBlockedList(queue, id, previous, member));
   }
 
+  hasMembers(queue: string): boolean {
+    return this.#members.size > 0 && this.#memberCounts.get(queue) !== undefined;
+  }
+
   hasActiveMessage(queue: string, group: string): boolean {
     return this.#blockedLists.get([queue, group]) !== undefined;
   }
@@ -103,8 +107,7 @@ export class MessageGroups implements JobFeature {
   }
 
   #findMember(queue: string, id: number): GroupMember | undefined {
-    if (this.#members.size === 0 || this.#memberCounts.get(queue) === undefined) return undefined;
-    return this.#members.get([queue, id]);
+    return this.hasMembers(queue) ? this.#members.get([queue, id]) : undefined;
   }
 
   #updateBlockedList(queue: string, id: number, previous?: GroupMember, member?: GroupMember): void {

@@ -51,6 +51,7 @@ export class QueueDiagnosisService implements GroupService<typeof QUEUE_DIAGNOSI
     const { paused_ms, rate_limited_ms } = queueThrottles.remaining(queue, date);
     const taken = messages.find(queue)?.countInState(STATES.taken) ?? 0;
     return {
+      restoring: this.#lifecycle.restores.isRestoring(queue) || undefined,
       paused: paused || undefined,
       paused_ms: paused_ms || undefined,
       rate: reachedRate(rates.rateOf(queue), rate_period_ms, Math.max(rate_limited_ms, rates.delayOf(queue, time))),

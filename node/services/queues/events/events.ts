@@ -244,6 +244,10 @@ export class JobEvents implements JobFeature {
     this.#times.set(queue, id, 'created', created);
   }
 
+  restoreTimes(queue: string, id: number, times: JobTimeline): void {
+    for (const field of ['created', 'started', 'finished'] as const) this.#times.set(queue, id, field, times[field]);
+  }
+
   recordTime(queue: string, id: number, field: 'started' | 'finished', at: Instant): void {
     if (this.#needsTimes(queue, at) || (at.rulesVersion >= RULES_V5 && this.#times.get(queue, id).created > 0))
       this.#times.set(queue, id, field, at.wall ?? 0);

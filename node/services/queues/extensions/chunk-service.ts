@@ -114,6 +114,8 @@ export class JobChunkService implements GroupService<typeof JOB_CHUNK_SERVICE> {
     if (isRunning && usage.of(queue).leased + upload.size <= leased_max) return undefined;
     if (!usage.has(queue) && usage.queueCount >= queues_max)
       return rejection('QUEUE_LIMIT', `limit of queues with large jobs reached (${queues_max} per shard)`);
+    // The record that has the reference is checked instead.
+    if (this.#stores.restores.isRestoring(queue)) return undefined;
     return this.#stores.capacity.checkAdd(queue, { messages: 0, bytes: upload.size + REFERENCE_BYTES }, at);
   }
 }

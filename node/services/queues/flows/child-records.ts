@@ -124,6 +124,11 @@ export class ChildRecords {
     return this.#records.get([...parent, position]);
   }
 
+  hasRecordsOf(parentQueue: string): boolean {
+    const [row] = this.#records.scan([parentQueue, 0, 0], [parentQueue, Number.MAX_SAFE_INTEGER, 0]);
+    return row !== undefined;
+  }
+
   /** The record that this call replaces must have no result. */
   put(parent: JobKey, position: number, record: ChildRecord, isNew = false): void {
     this.totals.count([...parent, position], isNew ? undefined : this.get(parent, position), record);

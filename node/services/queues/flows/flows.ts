@@ -11,7 +11,7 @@ import { parseReference } from '../../../../protocol/schema/chunked-values.js';
 import type { OpenChildPolicy } from '../../../../protocol/schema/services/queues/flows.js';
 import { PRIORITY } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
-import type { EntryBudget } from '../../../engine/entry-budget.js';
+import { type EntryBudget, hasBudget } from '../../../engine/entry-budget.js';
 import { RULES_V5, RULES_V10 } from '../../../engine/rules.js';
 import { type Instant, type Outcome, rejection } from '../../../engine/service.js';
 import type { Tables } from '../../../engine/tables/tables.js';
@@ -35,10 +35,10 @@ import { ChildSweeps } from './child-sweeps.js';
 import { checkFlow } from './flow-check.js';
 import type { ChildLink, ChildStatus, FlowTables, ParentRow } from './flow-tables.js';
 import { LINK_ROW, PARENT_ROW, ROW_NUMBERS_BYTES } from './flow-tables.js';
-import { isSameJob, OpenFlows } from './open-flows.js';
+import { isSameJob, OPEN_FLOW_DEPTH_MAX, OpenFlows } from './open-flows.js';
 import { ParentFailures, UNEXAMINED } from './parent-failures.js';
 
-/** Values of `Flows.#awaitedChildren` that are no position. The second stands for the first dead child. */
+/** Values of `Flows.awaitedChildren` that are no position. The second stands for the first dead child. */
 const NO_CHILD = 2 ** 32;
 const UNRECORDED_CHILD = NO_CHILD + 1;
 /** What examining a child record costs, as a fraction of moving a parent to the dead-letter queue. */
@@ -61,14 +61,14 @@ export class Flows implements JobFeature, FlowTables {
    * For a parent that has failed: the position of the dead child that failed it, until that child is redriven. If the
    * parent is redriven first, it waits for that child.
    */
-  readonly #awaitedChildren: JobTable<number>;
+  readonly awaitedChildren: JobTable<number>;
 
   constructor(tables: Tables, lifecycle: MessageLifecycle, limits: QueueLimits) {
     this.#lifecycle = lifecycle;
     this.#limits = limits;
     this.parents = lifecycle.jobTables.open('queues.flows.parents', PARENT_ROW, { since: 5 });
     this.links = lifecycle.jobTables.open('queues.flows.links', LINK_ROW, { since: 5 });
-    this.#awaitedChildren = lifecycle.jobTables.open('queues.flows.awaited', JOB_NUMBER_ROW, { since: 6 });
+    this.awaitedChildren = lifecycle.jobTables.open('queues.flows.awaited', JOB_NUMBER_ROW, { since: 6 });
     this.children = new ChildRecords(tables, lifecycle.chunks);
     this.failures = new ParentFailures(tables, lifecycle, (...call) => this.#examineChildren(...call));
     this.open = new OpenFlows(lifecycle, this);
@@ -205,8 +205,8 @@ export class Flows implements JobFeature, FlowTables {
     // Examine the parents only now, because the same command can have redriven their children.
     for (const id of ids) {
       if (this.blockReasonOf(queue, id) === undefined) continue;
-      if (this.#awaitedChildren.get(queue, id) === undefined)
-        this.#awaitedChildren.put(queue, id, UNRECORDED_CHILD, true);
+      if (this.awaitedChildren.get(queue, id) === undefined)
+        this.awaitedChildren.put(queue, id, UNRECORDED_CHILD, true);
       if (isPartial) this.failures.postpone([queue, id]);
       else this.failures.add([queue, id], UNEXAMINED, at);
     }
@@ -230,7 +230,7 @@ export class Flows implements JobFeature, FlowTables {
     this.children.put(parent, position, { queue, id, status: 'removed', result: null, error: '' });
     const pendingCount = row.pendingCount - countPending(status, onDead);
     this.parents.put(...parent, { ...row, pendingCount });
-    if (this.#awaitedChildren.get(...parent) === position) this.#awaitedChildren.put(...parent, NO_CHILD);
+    if (this.awaitedChildren.get(...parent) === position) this.awaitedChildren.put(...parent, NO_CHILD);
     if (pendingCount === 0) this.#release(...parent);
   }
 
@@ -257,14 +257,27 @@ export class Flows implements JobFeature, FlowTables {
     lifecycle.wake(queue);
   }
 
+  /**
+   * Deletes the links to the former jobs of an empty queue, because a restored job with the same ID has other children.
+   * Returns the job at which a later log entry must continue, or null.
+   */
+  unlinkOrphansOf(queue: string, from: JobKey, at: Instant): JobKey | null {
+    let steps = 0;
+    for (const [child, { parent }] of this.links.scan(from)) {
+      if (!hasBudget(at, steps++)) return child;
+      at.work?.spend(1);
+      if (parent[0] === queue) this.links.delete(...child);
+    }
+    return null;
+  }
+
   lowestDependentId(queue: string, id: number): number {
     let lowest = id;
-    for (
-      let link = this.links.get(queue, id);
-      link !== undefined && !this.open.get(...link.parent);
-      link = this.links.get(...link.parent)
-    )
+    let link = this.links.get(queue, id);
+    for (let depth = 0; link && !this.open.get(...link.parent) && depth < OPEN_FLOW_DEPTH_MAX; depth++) {
       if (link.parent[0] === queue) lowest = link.parent[1];
+      link = this.links.get(...link.parent);
+    }
     return lowest;
   }
 
@@ -351,8 +364,8 @@ export class Flows implements JobFeature, FlowTables {
     this.children.put(parent, position, record);
     const pendingCount = row.pendingCount - countPending(previous, onDead) + countPending(record.status, onDead);
     this.parents.put(...parent, { ...row, pendingCount, resultBytes: row.resultBytes + (record.result?.length ?? 0) });
-    if (previous === 'dead' && this.#awaitedChildren.get(...parent) === position)
-      this.#awaitedChildren.put(...parent, NO_CHILD);
+    if (previous === 'dead' && this.awaitedChildren.get(...parent) === position)
+      this.awaitedChildren.put(...parent, NO_CHILD);
     if (pendingCount === 0) this.#release(...parent);
     else if (record.status === 'removed' && onDead !== 'ignore') this.failures.add(parent, describeRemoved(record), at);
     else if (record.status === 'dead' && onDead === 'fail')
@@ -378,10 +391,10 @@ export class Flows implements JobFeature, FlowTables {
     }
     if (pendingRemovedCount > 0)
       return describeRemoved(pendingRemovedCount === removed.length ? removed[0] : undefined);
-    const recorded = this.#awaitedChildren.get(...parent) ?? NO_CHILD;
+    const recorded = this.awaitedChildren.get(...parent) ?? NO_CHILD;
     const awaited = recorded === UNRECORDED_CHILD ? (failed[0]?.[0] ?? NO_CHILD) : recorded;
     const [position = awaited, record] = failed.find(([other]) => other !== awaited) ?? [];
-    this.#awaitedChildren.put(...parent, position);
+    this.awaitedChildren.put(...parent, position);
     return record && describeDead(record);
   }
 

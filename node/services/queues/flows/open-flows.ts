@@ -150,10 +150,10 @@ export class OpenFlows {
     });
   }
 
-  /** Appends an imported child without applying its policy again. The ID 0 means that only its outcome remains. */
-  restore(parent: JobKey, record: ChildRecord, onDead: OpenChildPolicy, failsParent: boolean): void {
+  /** Appends an imported child without applying its policy again. Without a policy, only its outcome remains. */
+  restore(parent: JobKey, record: ChildRecord, onDead: OpenChildPolicy | undefined, failsParent: boolean): void {
     const position = this.#tables.parents.get(...parent)?.childCount ?? 0;
-    if (record.id !== 0) this.#tables.links.put(record.queue, record.id, { parent, position, onDead }, true);
+    if (onDead !== undefined) this.#tables.links.put(record.queue, record.id, { parent, position, onDead }, true);
     this.#putRecord(parent, position, record);
     if (failsParent) this.#change(parent, { failedChild: position });
   }

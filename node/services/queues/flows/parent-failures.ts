@@ -61,7 +61,12 @@ export class ParentFailures {
     return this.#queued.size > 0;
   }
 
-  /** `onPartialRedrive` must follow. */
+  /** True if a later log entry will fail or examine the parent. */
+  has(parent: JobKey): boolean {
+    return (this.#queued.get(parent) ?? this.#postponed.get(parent)) !== undefined;
+  }
+
+  /** The parent is examined by the next log entry, unless `onPartialRedrive` follows. */
   postpone(parent: JobKey): void {
     this.#postponed.put(parent, 0);
     this.#redriveEnds.put(parent[0], 0);

@@ -35,6 +35,7 @@ import {
   type AddOptions,
   type BlockReason,
   type JobKey,
+  type NewJob,
   NO_JOBS,
   NO_OPTIONS,
   type RequeueCause,
@@ -83,6 +84,29 @@ export class MessageLifecycle extends QueueStores {
     this.lifecycleEvents.record(queue, id, 'added', at);
     this.lifecycleEvents.onWaiting(queue, id);
     return id;
+  }
+
+  /** Like `add`, for a job from a backup, which keeps its ID and state and causes no event. It is never in flight. */
+  restore(
+    queue: string,
+    id: number,
+    { body, options }: NewJob,
+    record: StateRecord,
+    deliveries: number,
+    at: Instant,
+  ): void {
+    const { priority = PRIORITY.normal, group = '' } = options;
+    const isDead = stateOf(record.bits) === STATES.dead;
+    const bits = this.deliveryNumbers.restore(queue, id, record.bits, deliveries);
+    this.messages.getOrCreate(queue).insert(id, body, priority, { ...record, bits });
+    this.chunks.hold(queue, id, 'body', body, isDead ? 'dead' : 'unfinished');
+    if (group !== '') {
+      if (!isDead && this.groups.hasActiveMessage(queue, group))
+        this.block(queue, this.locate(queue, id) as MessageLocation);
+      this.groups.join(queue, group, id, true);
+      if (isDead) this.groups.leave(queue, id, false);
+    }
+    this.features.onAdded(queue, id, options, at, NO_JOBS);
   }
 
   /** Delivers a message. Without a `worker`, the caller must `complete` it when the session confirms its arrival. */
@@ -385,6 +409,7 @@ export class MessageLifecycle extends QueueStores {
    */
   expireFirstReady(queue: string, at: Instant): boolean {
     if (this.messages.nextTimerTime(TIMER_CLOCKS.wall) > at.date || at.rulesVersion < RULES_V5) return true;
+    if (this.restores.isRestoring(queue)) return true;
     for (;;) {
       const first = this.partitions.nextReady(queue);
       if (first === undefined || !hasExpired(first.page.recordAt(first.slot), at.date)) return true;

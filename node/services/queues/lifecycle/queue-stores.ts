@@ -16,6 +16,7 @@ import { type BlockReason, JobFeatures } from '../core/job-feature.js';
 import { JobIdentities } from '../core/job-identities.js';
 import { JOB_NUMBER_ROW, type JobTable, JobTables } from '../core/job-table.js';
 import type { QueueLimits } from '../core/limits.js';
+import { RestoreMarks } from '../core/restore-marks.js';
 import { DedupWindow } from '../deduplication/dedup-window.js';
 import { RecurringDedupIds } from '../deduplication/recurring-dedup-ids.js';
 import { UniqueJobs } from '../deduplication/unique-jobs.js';
@@ -72,6 +73,7 @@ export abstract class QueueStores {
   readonly identities: JobIdentities;
   readonly retention: JobRetention;
   readonly pressure: DiskPressure;
+  readonly restores: RestoreMarks;
   readonly lifecycleEvents: LifecycleEvents;
   /** For the few reads that have no `Instant`. */
   readonly rules: StateMachineRules;
@@ -91,6 +93,7 @@ export abstract class QueueStores {
     this.limits = limits;
     this.capacity = capacity;
     this.counts = counts;
+    this.restores = new RestoreMarks(tables, messages);
     this.chunks = new JobChunks(tables, limits);
     this.recurringDedupIds = new RecurringDedupIds(tables);
     this.dedupWindow = new DedupWindow(tables, (queue) => this.settings.get(queue).dedup_window_ms);

@@ -10,6 +10,7 @@ import {
   QUEUE_DEFAULTS,
   type QueueSettingName,
   type QueueSettingsChange,
+  type QueueSettingValue,
   type QueueSettingValues,
   SETTING_ENTRIES,
   toPositional,
@@ -95,9 +96,18 @@ export class QueueSettingsStore {
 
   /** Returns [name, value] pairs of only the settings that all replicas know, because responses are replicated. */
   list(queue: string, { rulesVersion }: Instant): unknown[] {
-    const { events, rates } = this.#dependents;
-    const values = { ...this.get(queue), keep_ms: events.retentionOf(queue), rate: rates.rateOf(queue) };
+    const values = this.#valuesOf(queue);
     return SETTING_ENTRIES.filter(([, { since }]) => since <= rulesVersion).map(([name]) => [name, values[name]]);
+  }
+
+  /** Returns the settings that differ from their defaults. */
+  customOf(queue: string): [QueueSettingName, QueueSettingValue][] {
+    return nonDefaultEntries(this.#valuesOf(queue));
+  }
+
+  #valuesOf(queue: string): QueueSettingValues {
+    const { events, rates } = this.#dependents;
+    return { ...this.get(queue), keep_ms: events.retentionOf(queue), rate: rates.rateOf(queue) };
   }
 
   *configuredQueues(): IterableIterator<string> {
@@ -156,8 +166,9 @@ export class QueueSettingsStore {
   }
 }
 
-function nonDefaultEntries(settings: RowSettings): [string, unknown][] {
-  return Object.entries(settings).filter(([name, value]) => value !== QUEUE_DEFAULTS[name as QueueSettingName]);
+function nonDefaultEntries(settings: RowSettings): [QueueSettingName, QueueSettingValue][] {
+  const entries = Object.entries(settings) as [QueueSettingName, QueueSettingValue][];
+  return entries.filter(([name, value]) => value !== QUEUE_DEFAULTS[name]);
 }
 
 /** Checks the ranges of settings again, because a log entry can come from a release that did not validate them. */

@@ -104,6 +104,22 @@ export class JobPositions implements JobFeature {
     if (rank !== (this.#placements.get(queue, id)?.rank ?? 0)) this.#update(queue, id, { rank });
   }
 
+  /** `ordinal` orders the jobs that were moved behind the same `anchor`, or with the anchor 0 to the front. */
+  placeOf(queue: string, id: number): [rank: number, anchor: number, ordinal: number] | undefined {
+    const { rank = 0, anchor, counter = 0 } = this.#placements.get(queue, id) ?? {};
+    return anchor === undefined
+      ? undefined
+      : [rank, anchor, anchor === 0 ? Number.MAX_SAFE_INTEGER - counter : counter];
+  }
+
+  /** Reverses `placeOf` for a job from a backup, which can be a completed one. Later moves go beyond this place. */
+  restore(queue: string, id: number, rank: number, anchor: number, ordinal: number): void {
+    if (ordinal > (this.#counter.get(0) ?? 0)) this.#counter.put(0, ordinal);
+    const counter = anchor === 0 ? Number.MAX_SAFE_INTEGER - ordinal : ordinal;
+    if (this.#host.locate(queue, id)) this.#update(queue, id, { rank, anchor, counter });
+    else this.#placements.put(queue, id, { rank, anchor, counter, indexedAs: null });
+  }
+
   /** Returns the number of ready jobs of a level. */
   countOf(queue: string, level: number): number {
     if (level > PRIORITY.highest) return this.index.count(queue, startOfLevel(level), startOfLevel(level + 1));

@@ -24,7 +24,7 @@ import type { QueueLimits } from '../core/limits.js';
 import { windowFullUntil } from '../throttling/rate-window.js';
 import { NO_THROTTLE, type Throttle, ThrottleTable } from '../throttling/throttle-table.js';
 import { countReady, type Partition, type PartitionKey, PartitionTable } from './partition-table.js';
-import { NO_PARTITION, TurnRings } from './turn-rings.js';
+import { NO_PARTITION, type Turn, TurnRings } from './turn-rings.js';
 
 const SETTING_NAMES = ['partition_concurrency', 'partition_rate', 'partition_rate_period_ms'] as const;
 type PartitionSettings = Pick<QueueSettingValues, (typeof SETTING_NAMES)[number]>;
@@ -145,6 +145,15 @@ export class Partitions implements JobFeature {
       this.#throttles.recordDelivery([queue, name], throttle, date);
   }
 
+  /** Yields the members of the queue's rings in the order of their turns. */
+  turnsOf(queue: string): Iterable<Turn> {
+    return this.#rings.turnsOf(queue);
+  }
+
+  moveToBack(queue: string, priority: number, partition: string): void {
+    this.#rings.moveToBack(queue, priority, partition);
+  }
+
   /** Starts a sweep if the queue's limits per partition differ from `previous`. */
   onSettingsChanged(queue: string, previous: PartitionSettings): void {
     const settings = this.#host.settings.get(queue);
@@ -159,7 +168,9 @@ export class Partitions implements JobFeature {
   onAdded(queue: string, id: number, { partition }: AddOptions): void {
     if (partition === undefined) return;
     this.#members.put(queue, id, { partition, countedAs: COUNTED_AS.nothing, priority: 0 }, true);
-    this.onStateChanged(queue, this.#host.locate(queue, id) as MessageLocation);
+    const location = this.#host.locate(queue, id);
+    // A completed job from a backup needs its partition only if it runs again.
+    if (location !== undefined) this.onStateChanged(queue, location);
   }
 
   onStateChanged(queue: string, location: MessageLocation): void {

@@ -100,6 +100,28 @@ export class TurnRings {
     if (this.#turnIn(queue, priority) === partition) this.#setTurn(queue, priority, next);
   }
 
+  *turnsOf(queue: string): Iterable<Turn> {
+    for (const { priority, partition: first } of this.#turnsByQueue.get(queue) ?? []) {
+      let partition = first;
+      do {
+        yield { priority, partition };
+        partition = this.#linkOf(queue, priority, partition).next;
+      } while (partition !== first);
+    }
+  }
+
+  /** Gives a member the last turn. Does nothing if the ring lacks the member. */
+  moveToBack(queue: string, priority: number, partition: string): void {
+    const link = this.#links.get([queue, priority, partition]);
+    const turn = this.#turnIn(queue, priority);
+    if (link === undefined || link.next === turn) return;
+    if (turn === partition) this.#setTurn(queue, priority, link.next);
+    else {
+      this.leave(queue, priority, partition);
+      this.join(queue, priority, partition);
+    }
+  }
+
   #turnIn(queue: string, priority: number): string | undefined {
     return this.#turnsByQueue.get(queue)?.find((turn) => turn.priority === priority)?.partition;
   }

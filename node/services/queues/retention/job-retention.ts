@@ -51,6 +51,7 @@ interface RetentionHost {
   readonly jobTables: JobTables;
   readonly chunks: JobChunks;
   readonly features: JobFeatures;
+  readonly restores: { isRestoring(queue: string): boolean };
   readonly events: { retentionOf(queue: string): number };
   readonly settings: { get(queue: string): Readonly<Record<keyof RetentionOptions, number>> & BullMQSettings };
   locate(queue: string, id: number): MessageLocation | undefined;
@@ -64,6 +65,9 @@ const UNLIMITED = Number.POSITIVE_INFINITY;
 const SEQUENCE_ORIGIN = 2 ** 32;
 /** Dropping this many bytes counts as much as dropping one job, because deleting a stored row reads it. */
 const BYTES_PER_DROP = 4096;
+
+/** How long the due drops of a queue are postponed each time, while that queue is being restored. */
+const RESTORE_WAIT_MS = 5000;
 
 export class JobRetention implements JobFeature {
   readonly lists: FinishedLists;
@@ -136,6 +140,11 @@ export class JobRetention implements JobFeature {
   willRetain(queue: string, id: number): boolean {
     const { keep_completed, keep_completed_ms = 0 } = this.#options.get(queue, id) ?? {};
     return keep_completed === undefined ? keep_completed_ms > 0 || this.isEnabled(queue) : keep_completed > 0;
+  }
+
+  /** Returns the `Instant.date` at which a finished job reaches its maximum age, or Infinity. */
+  expiryOf(queue: string, job: FinishedJob): number {
+    return job.finishedAt + (this.#limitsOf(classOf(queue, job)).age_ms || UNLIMITED);
   }
 
   /** Retains a job that `willRetain` has accepted. `end` is `OLDEST` for a job that finished under an earlier release. */
@@ -254,6 +263,10 @@ export class JobRetention implements JobFeature {
   #dropDue(at: Instant): number {
     const [[, ...retentionClass]] = this.#classesByDueTime.first() as [readonly [number, ...RetentionClass], number];
     const [queue] = retentionClass;
+    if (this.#host.restores.isRestoring(queue)) {
+      this.#dueTimes.put(retentionClass, at.date + RESTORE_WAIT_MS);
+      return 1;
+    }
     const id = this.lists.summaryOf(retentionClass).oldestId;
     const deadLetter = this.#host.locate(queue, id);
     if (deadLetter === undefined) return this.dropCompleted(queue, id, at);

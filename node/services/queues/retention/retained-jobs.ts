@@ -105,13 +105,13 @@ export class RetainedJobs {
     this.totals.count(key, undefined, job);
   }
 
-  /** Copies the body. */
-  setBody(queue: string, id: number, body: Buffer): void {
+  /** The buffers must not share memory with a log entry. */
+  change(queue: string, id: number, change: Partial<Pick<RetainedJob, 'body' | 'result'>>): void {
     const job = this.#jobs.get([queue, id]) as RetainedJob;
-    const changed = { ...job, body: Buffer.from(body) };
+    const changed = { ...job, ...change };
     this.#jobs.put([queue, id], changed);
     this.totals.count([queue, id], job, changed);
-    this.#addBytes(body.length - (job.body?.length ?? 0));
+    this.#addBytes(bytesOf(changed) - bytesOf(job));
   }
 
   remove(queue: string, id: number, sequence: number): RetainedJob {

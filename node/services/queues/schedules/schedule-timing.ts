@@ -62,6 +62,20 @@ export function cursorAfterSet(
   return { changedAtIndex, due: NEVER_DUE, nextRunWallTime: first, wallPlan: { lastRunAt: 0, problem: '' } };
 }
 
+/** Keeps the rhythm of a schedule that was just set, and skips the runs before the present time. */
+export function cursorAfterRestore(
+  schedule: TimedSchedule,
+  nextAt: number | null,
+  { date, wall = 0 }: Instant,
+): ScheduleCursor {
+  const { changedAtIndex, every_ms, startAt } = schedule;
+  // A cron expression and a start are times of day, which need no conversion.
+  if (every_ms === 0 || (nextAt === startAt && startAt > wall)) return schedule;
+  if (nextAt === null) return stoppedCursor(schedule);
+  const left_ms = nextAt >= wall ? nextAt - wall : every_ms - ((wall - nextAt) % every_ms);
+  return { changedAtIndex, due: Math.max(1, addClamped(date, left_ms)), nextRunWallTime: 0 };
+}
+
 /** Returns the run that follows a due run. `isMissed`: the due run is skipped, because it is too late. */
 export function cursorAfterRun(
   schedule: TimedSchedule,

@@ -35,6 +35,7 @@ import type { QueueLimits } from '../core/limits.js';
 import { SCHEDULE_ROW, type ScheduleKey, type StoredSchedule } from './schedule-row.js';
 import {
   addClamped,
+  cursorAfterRestore,
   cursorAfterRun,
   cursorAfterSet,
   DUE_UNPLANNED,
@@ -169,6 +170,19 @@ export class Schedules {
       ...{ body: Buffer.from(body), priority, skipsMissed, skipsOverlap, lastJobId, skippedCount },
     });
     return undefined;
+  }
+
+  /** Continues a schedule from a backup, which `set` has created. `nextAt` is the Unix time of its next run, if any. */
+  resume(
+    queue: string,
+    name: string,
+    nextAt: number | null,
+    overlap: Pick<StoredSchedule, 'lastJobId' | 'skippedCount'>,
+    at: Instant,
+  ): void {
+    const schedule = this.#table.get([queue, name]) as StoredSchedule;
+    const { changedAtIndex, due, nextRunWallTime, wallPlan } = cursorAfterRestore(schedule, nextAt, at);
+    this.#table.put([queue, name], { ...schedule, ...overlap, changedAtIndex, due, nextRunWallTime, wallPlan });
   }
 
   remove(queue: string, name: string): boolean {

@@ -121,6 +121,20 @@ export class JobRecords implements JobFeature {
     if (log !== undefined) this.#logs.set(queue, id, log);
   }
 
+  /** Replaces the state or the log of a job from a backup, or returns an error response. */
+  restore(
+    queue: string,
+    id: number,
+    { state, log }: { state?: SavedStateField[]; log?: string[] },
+  ): Outcome | undefined {
+    const blob = state && encodeList(state);
+    const excess = state && describeExcess(state, blob?.length ?? 0);
+    if (excess !== undefined)
+      return rejection('TOO_BIG', `cannot restore the state of job ${id} of queue ${queue}: ${excess}`);
+    this.apply(queue, id, { state: blob, log: log && encodeList(changeLog(log, {})) });
+    return undefined;
+  }
+
   #displaceLogs(queue: string, bytes: number): void {
     const target = this.logBytesOf(queue) - bytes;
     for (let i = 0; i < DISPLACED_LOGS_MAX && this.logBytesOf(queue) > target; i++) {

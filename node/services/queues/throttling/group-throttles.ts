@@ -76,6 +76,14 @@ export class GroupThrottles implements JobFeature {
     return this.#table.remaining([queue, group], date);
   }
 
+  /** Yields the queue's message groups that are paused or have recent deliveries. */
+  *groupsOf(queue: string): Iterable<string> {
+    for (const [rowQueue, group] of this.#table.keys([queue, ''])) {
+      if (rowQueue !== queue) return;
+      yield group;
+    }
+  }
+
   /** Returns when a job that is delayed until `due` would be due if its message group were not throttled. */
   ownDueOf(queue: string, id: number, due: number): number {
     const { closedUntil, jobDue } = this.#table.get([queue, this.#jobs.groups.groupOf(queue, id)]);

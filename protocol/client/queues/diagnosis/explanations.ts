@@ -39,6 +39,9 @@ const LIMITER_NAMES = {
 };
 
 const WORDINGS: Record<Cause, (context: Context) => Wording> = {
+  restoring: ({ queue }) => ({
+    message: `queue ${queue} is being restored from a backup, and delivers nothing until that has finished: if the restore was interrupted, repeat its command, or delete the queue`,
+  }),
   paused(context) {
     const { facts, scope, queue } = context;
     const command = `queue ${queue} resume${scope === 'group' ? ` --group ${quote(facts.group)}` : ''}`;

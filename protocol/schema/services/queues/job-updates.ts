@@ -52,7 +52,11 @@ const UPDATE = namedParams(
   param('sleeps', list(entryName, ENTRIES_MAX), 'with `release_ms`, the names under which its end is stored'),
   param('reject', tuple(reason, stackTrace), '`[reason, stack trace]`, to move the job to the dead-letter queue'),
 );
-const SAVED_STATE = namedFields({ state: ENTRIES, steps: ENTRIES, sleeps: list(tuple(entryName, u53), ENTRIES_MAX) });
+export const SAVED_STATE = namedFields({
+  state: ENTRIES,
+  steps: ENTRIES,
+  sleeps: list(tuple(entryName, u53), ENTRIES_MAX),
+});
 
 export type JobUpdateField = FieldValue<typeof UPDATE>[number];
 export type JobUpdate = ValuesByName<JobUpdateField>;
