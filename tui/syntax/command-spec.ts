@@ -38,6 +38,8 @@ export interface ArgumentKinds {
   locks: readonly string[];
   semaphore: string;
   glob: string;
+  /** A pattern. The flag can be repeated. */
+  globs: readonly string[];
   mode: LockMode;
   modes: readonly LockMode[];
   /** A lock name and its fencing token, written as `lock:token`. */

@@ -15,7 +15,17 @@ export interface TokenUse {
   readonly parameter: Pick<ArgumentSpec | FlagSpec, 'name' | 'kind'>;
 }
 
-const NAME_KINDS: readonly ArgumentKind[] = ['queue', 'key', 'lock', 'locks', 'semaphore', 'glob', 'file', 'texts'];
+const NAME_KINDS: readonly ArgumentKind[] = [
+  'queue',
+  'key',
+  'lock',
+  'locks',
+  'semaphore',
+  'glob',
+  'globs',
+  'file',
+  'texts',
+];
 /** The other kinds that accept any text. All remaining kinds reject stray characters with an error. */
 const TEXT_KINDS: readonly ArgumentKind[] = ['value', 'text', 'path', 'pairs', 'fence'];
 

@@ -58,6 +58,8 @@ export function readValue(token: Token, parameter: ArgumentSpec | FlagSpec): unk
     case 'semaphore':
     case 'glob':
       return requireMaxLength(readText(token, parameter.name), LIMITS.name_length_max, token);
+    case 'globs':
+      return [readValue(token, { ...parameter, kind: 'glob' })];
     case 'locks':
       return readLockNames([token]);
     case 'receipt':

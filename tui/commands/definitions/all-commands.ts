@@ -1,5 +1,7 @@
 /** The table of all CLI commands. */
+
 import { BACKUP_COMMANDS } from './backup/backup.js';
+import { RESTORE_COMMANDS } from './backup/restore.js';
 import { BATCH_COMMANDS } from './batches.js';
 import { CACHE_COMMANDS } from './cache/cache.js';
 import { COUNTER_COMMANDS } from './cache/counters.js';
@@ -62,6 +64,7 @@ export const CLI_COMMANDS = {
   ...TRACE_COMMANDS,
   ...USER_COMMANDS,
   ...BACKUP_COMMANDS,
+  ...RESTORE_COMMANDS,
   ...COMPACT_COMMANDS,
   ...NODE_COMMANDS,
   ...TAIL_COMMANDS,

@@ -80,6 +80,7 @@ const FLAG_PLACEHOLDERS: { readonly [K in ArgumentKind]?: string } = {
   fence: 'lock:token',
   message: 'queue value',
   pairs: 'name=value',
+  globs: 'pattern',
 };
 
 /** Width of help text: an 80-column screen, minus its frame and the indentation of a reply. */

@@ -133,6 +133,7 @@ export const HELP_TOPICS: readonly HelpTopic[] = [
     title: 'Administration',
     commands: [
       'backup',
+      'restore',
       'import',
       'export',
       'gateway',

@@ -101,7 +101,9 @@ function causeSpan(queue: QueuePanelRow): TextSpan {
   if (!isHeldBack(queue)) return dim(cause);
   return span(
     cause,
-    ['paused', 'disk-full', 'no-workers', 'quarantined', 'stalled'].includes(cause) ? { tone: 'warn' } : {},
+    ['restoring', 'paused', 'disk-full', 'no-workers', 'quarantined', 'stalled'].includes(cause)
+      ? { tone: 'warn' }
+      : {},
   );
 }
 

@@ -1,7 +1,9 @@
 /** The `backup` command, which writes all data of a running cluster to one archive, or verifies an archive. */
+
 import { constants, statSync } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { Readable } from 'node:stream';
+import { text } from 'node:stream/consumers';
 import { isatty } from 'node:tty';
 import { describeMissingFiles } from '../../../../protocol/backup/backup-chunks.js';
 import { ArchiveError, type BackupContents, INCOMPLETE_SUFFIX } from '../../../../protocol/backup/backup-format.js';
@@ -15,9 +17,9 @@ import { BACKUP_FILE, savePrivateFile } from '../../../platform/private-file.js'
 import { AdviceError, advice, suggest, suggestInShell, type Text } from '../../../syntax/advice.js';
 import { formatList } from '../../../syntax/names.js';
 import { defineCommand } from '../define-command.js';
+import { withBackupChild } from './backup-child.js';
 import { BackupError, explainFailure } from './backup-error.js';
 import { ClusterBackupReader } from './backup-reader.js';
-import { verifyBackup } from './backup-verify.js';
 
 const CLOSED_PIPE_HINT = 'Check the program that reads the pipe, and run the backup again.';
 const INCOMPLETE_STREAM = 'No backup was produced: the output so far is incomplete and cannot be restored';
@@ -168,6 +170,14 @@ async function recordBackupTime(cluster: Cluster, call: CommandCall): Promise<st
       `the backup is complete, but the metric for the time of the last backup could not be updated: ${(error as Error).message}`,
     ];
   }
+}
+
+function verifyBackup(file: string, call: CommandCall): Promise<BackupContents> {
+  return withBackupChild(['verify-backup'], file, call, async ({ output, checkExit }) => {
+    const printed = JSON.parse((await call.awaitOrCancel(text(output), true)) || '{}');
+    await checkExit(printed);
+    return printed;
+  });
 }
 
 async function runVerify(
