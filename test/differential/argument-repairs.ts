@@ -2,6 +2,7 @@
 
 import { ClusterMap } from '../../node/services/cluster/cluster-map.js';
 import { BullMQService } from '../../node/services/queues/bullmq/bullmq-service.js';
+import { ShardQueueService } from '../../node/services/queues/queues.js';
 import type { GroupMachine } from '../../node/state-machine/group-machine.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
 import { PUT_PARAMS } from '../../protocol/schema/services/files.js';
@@ -33,6 +34,12 @@ export function repairArgument(
     const [id = 0] = listIds(stored.lifecycle, name, 'active');
     const delivery = id && stored.historyOf(name, id).deliveries;
     return [id, delivery, calls, jobs.map(([, body], i) => [name, body, [['parent', [random.below(i + 1), 'fail']]]])];
+  }
+  // The commands of one restore must name the same backup, and a cursor that the queue has reached.
+  if (operation.startsWith('queue.restore') && random.chance(REPAIR_CHANCE)) {
+    const [, second, ...rest] = argument as unknown[];
+    const { cursor = 0 } = machine.service(ShardQueueService)?.lifecycle.restores.table.get(name) ?? {};
+    return ['a', typeof second === 'number' ? cursor : [], ...rest];
   }
   // A generated chunk rarely has the size that its position requires.
   if (operation === 'queue.upload' && random.chance(REPAIR_CHANCE)) {

@@ -54,7 +54,7 @@ export function runBullMQMix(
   });
 }
 
-class BullMQClients {
+export class BullMQClients {
   readonly observed = new Set<string>();
   readonly #shared: SharedJobs;
   readonly #random: RandomChoices;

@@ -174,6 +174,16 @@ export class ReplicaPair {
     return result;
   }
 
+  /** Returns an independent pair that has the rows which `isKept` accepts, and by default has the default limits. */
+  copy(isKept = (_key: Buffer) => true, limits: MachineLimits = {}): ReplicaPair {
+    const copy = new ReplicaPair(this.group, limits);
+    const rows = this.#replayedReplica.rows().filter(([key]) => isKept(key));
+    [copy.index, copy.time, copy.rulesVersion] = [this.index, this.time, this.rulesVersion];
+    copy.#replayedReplica = new TestReplica(this.group, limits, rows, this.machine.time);
+    copy.#rebuiltReplica = new TestReplica(this.group, limits, rows, this.machine.time);
+    return copy;
+  }
+
   /** Replaces both replicas with those of a new cluster that is restored from a backup of the current state. */
   restoreBackup(): void {
     this.#recordEvent(() => 'backup restored');

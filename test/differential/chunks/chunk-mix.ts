@@ -20,7 +20,7 @@ export function runChunkMix(seed: number): ReadonlySet<string> {
   return observed;
 }
 
-function chunkRequests({ random, pair, workload: { clients } }: SharedJobs, observed: Set<string>): void {
+export function chunkRequests({ random, pair, workload: { clients } }: SharedJobs, observed: Set<string>): void {
   const send = clients.send.bind(clients);
   let valueCount = 0;
   clients.readsChunks = (session) => pair.rulesVersion >= RULES_V8 && session % 4 !== 3;
