@@ -182,6 +182,7 @@ export class Lanes {
     const lane = this.#lanes.get(session);
     if (lane === undefined || this.#deferredOutcomes.get([session, sequence])?.form !== 'pending') return false;
     if (outcome.form === 'result' && outcome.isReserved) return true;
+    if (outcome.form === 'result' && outcome.isUnchanged) outcome = result(outcome.bytes);
     this.#deferredOutcomes.put([session, sequence], outcome);
     this.#addOutcomeBytes(lane, outcomeBytes(outcome));
     return true;

@@ -67,6 +67,8 @@ export type Outcome =
       readonly bytes: Buffer;
       /** If set, the service keeps this result until the session confirms that it arrived. See `Reservations`. */
       readonly isReserved?: true;
+      /** Set if the command only repeated what was already so, which the audit log omits. It is never cached. */
+      readonly isUnchanged?: true;
       /** Set for a batch of commands. Unlike `bytes`, `firstResponse` has error messages, and so is never cached. */
       readonly batch?: { readonly firstResponse: Buffer; readonly parts: readonly CommandPart[] };
     }
@@ -270,6 +272,11 @@ export const PENDING: Outcome = { form: 'pending' };
 
 export function result(bytes: Buffer): Outcome {
   return { form: 'result', bytes };
+}
+
+/** The result of an audited command that an application can repeat without effect. */
+export function changeResult(bytes: Buffer, hasChanged: boolean): Outcome {
+  return hasChanged ? result(bytes) : { form: 'result', bytes, isUnchanged: true };
 }
 
 /** The message defaults to the standard text of the error code, and is truncated to fit into a response. */

@@ -61,7 +61,8 @@ export interface Requester {
   readonly renewsChunks?: boolean;
   /** Has the reply to a request pass through `replace`. Unlike `replaceResponse`, it keeps the requester's identity. */
   replaceReply?(correlation: number, replace: ReplaceReply): void;
-  respond(message: WireMessage): void;
+  /** `isUnchanged` is the flag of the command's outcome. It is for the audit log, and is not sent. */
+  respond(message: WireMessage, isUnchanged?: boolean): void;
   /** Flushes responses now if no other request is in flight. Otherwise they leave when the loop iteration ends. */
   flushIfIdle(): void;
   /**
@@ -97,7 +98,7 @@ export function replaceResponse(client: Requester, replace: (response: WireMessa
   return {
     number: client.number,
     user: client.user,
-    respond: (response) => client.respond(replace(response)),
+    respond: (response, isUnchanged) => client.respond(replace(response), isUnchanged),
     flushIfIdle: () => client.flushIfIdle(),
     queueLargeResponse: (begin, kind) => client.queueLargeResponse(begin, kind),
     queueLargeValue: (value, send) => client.queueLargeValue(value, send),
@@ -127,10 +128,10 @@ export function toFailureFields(error: ConcordError): Omit<MessageOf<'failure'>,
  * Wraps `client` for one request, and calls `observe` before the response is sent. Matching by correlation number
  * instead would let a client substitute the response of another request that has the same number.
  */
-export function observeResponse(client: Requester, observe: (response: WireMessage) => void): Requester {
-  const respond = (response: WireMessage) => {
-    observe(response);
-    client.respond(response);
+export function observeResponse(client: Requester, observe: Requester['respond']): Requester {
+  const respond: Requester['respond'] = (response, isUnchanged) => {
+    observe(response, isUnchanged);
+    client.respond(response, isUnchanged);
   };
   return new Proxy(client, {
     get(target, name) {

@@ -593,7 +593,11 @@ export class Replica {
       waiter.onApplied?.(position);
       if (mustDeferDelivery(waiter.client, applied.outcome))
         this.#deferReply(waiter, applied.session, applied.lane, position);
-      else waiter.client.respond(this.#createReply(waiter.correlation, position.index, position.term, applied.outcome));
+      else
+        waiter.client.respond(
+          this.#createReply(waiter.correlation, position.index, position.term, applied.outcome),
+          applied.outcome.form === 'result' && applied.outcome.isUnchanged,
+        );
       this.#batcher.onResponse(now);
       const parts = applied.outcome.form === 'result' ? applied.outcome.batch?.parts : undefined;
       if (parts === undefined) this.counts.commands.increment(waiter.operation, OUTCOME_COUNTERS[applied.outcome.form]);

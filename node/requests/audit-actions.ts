@@ -15,6 +15,8 @@ export interface AuditAction {
   readonly request: string;
   /** True for bookkeeping, status checks and the pieces of a backup, which are logged only if they are forbidden. */
   readonly isRoutine: boolean;
+  /** True if the request claims to continue a paged action. */
+  readonly isLaterPage?: boolean;
 }
 
 const AUDITED_OPERATIONS: ReadonlySet<number> = new Set(
@@ -60,19 +62,34 @@ export function auditActionOfCommand(envelope: Envelope): AuditAction | undefine
   if (!AUDITED_OPERATIONS.has(envelope.operation)) return undefined;
   const { group, session, lane } = envelope;
   const action = describeOperation(envelope, session === 0 ? '' : `${group}/${session}/${lane}`);
-  return action.action === 'session.close' && action.target === String(session) ? undefined : action;
+  return action?.action === 'session.close' && action.target === String(session) ? undefined : action;
 }
 
-function describeOperation(request: Pick<Envelope, 'operation' | 'name' | 'body'>, requestId: string): AuditAction {
+function describeOperation(
+  request: Pick<Envelope, 'operation' | 'name' | 'body'>,
+  requestId: string,
+): AuditAction | undefined {
   const { name: action, operation, service } = findOperation(request.operation) as DeclaredOperation;
   const argument = tryDecode(() => operation.argument.check(decode(request.body)) as readonly unknown[]);
+  const rule = typeof operation.audit === 'object' && argument !== undefined ? operation.audit : undefined;
+  if (rule?.covers?.(argument) === false) return undefined;
   const [subject] = argument ?? [];
   const target = service.home === 'shard' ? request.name || DEFAULT_QUEUE : formatValue(subject);
   const text = argument === undefined ? '' : operation.explain(argument, request.name, 0);
   // Only `secrets` shows whether `user.set` revokes the user's earlier secrets, so the audit log includes it.
   const kept = action === 'user.set' ? readArgument(action, request.body)?.secrets : undefined;
   const suffix = kept === undefined ? '' : ` (earlier secrets kept: up to ${kept})`;
-  return { action, target, detail: text + suffix, request: requestId, isRoutine: operation.audit === 'if forbidden' };
+  const details = Object.entries(rule?.details?.(argument) ?? {}).flatMap(([name, value]) =>
+    value === undefined ? [] : `${name}=${value}`,
+  );
+  return {
+    action,
+    target,
+    detail: [text + suffix, ...details].join(' '),
+    request: requestId,
+    isRoutine: operation.audit === 'if forbidden',
+    isLaterPage: rule?.isLaterPage?.(argument) ?? false,
+  };
 }
 
 function describeAdmin({ word: command, argument }: MessageOf<'admin'>): AuditAction {

@@ -1,4 +1,4 @@
-/** The audit log: one line in the node's log for each operator action and each failed login. */
+/** The audit log: one line in the node's log for each operator action, destructive action and failed login. */
 
 import { clipText } from '../../protocol/encoding/fields.js';
 import type { ConcordError } from '../../protocol/errors.js';
@@ -41,7 +41,7 @@ const WINDOW_MS = 10_000;
 const LOGIN_LIMITS = { perSource: 10, total: 100 };
 /** Maximum audit lines about failed actions per window, for one user and for all. Successes are never suppressed. */
 const FAILURE_LIMITS = { perSource: 100, total: 500 };
-/** Number of recent commands that are remembered, so that a retry is not logged twice. */
+/** Number of recent commands that are remembered, so that a retry or a later page is not logged too. */
 const RECENT_COMMANDS_MAX = 1024;
 const TEXT_LENGTH_MAX = 1024;
 /** Length limit of the audit detail of an action that may have taken effect. It fits the longest permission list. */
@@ -67,6 +67,7 @@ export class AuditLog {
   readonly #loginLimiter: LogRateLimiter;
   readonly #failureLimiter: LogRateLimiter;
   readonly #recentCommands = new Set<string>();
+  readonly #recentActions = new Set<string>();
 
   constructor(scheduler: Scheduler, event: (event: NodeEvent, fields: AuditLine) => void) {
     this.#write = (line) => event('audit', line);
@@ -111,7 +112,9 @@ export class AuditLog {
     if (action === undefined) return client;
     // Read the actor now, because the connection can close before the action ends.
     const actor = actorOf(client);
-    return observeResponse(client, (response) => this.#log(actor, action, outcomeOf(response)));
+    return observeResponse(client, (response, isUnchanged) => {
+      if (!isUnchanged) this.#log(actor, action, outcomeOf(response));
+    });
   }
 
   #logLogin(actor: Actor, outcome: string): void {
@@ -126,18 +129,27 @@ export class AuditLog {
     const isEffective = outcome === 'ok' || outcome === 'unknown';
     const [action, target] = [sanitize(audited.action), sanitize(audited.target)];
     const detail = sanitize(audited.detail, isEffective ? DETAIL_LENGTH_MAX : TEXT_LENGTH_MAX);
-    if (request !== '' && this.#isRetry(JSON.stringify([user, request, action, target, outcome]))) return;
+    if (request !== '' && isRepeat(this.#recentCommands, [user, request, action, target, outcome])) return;
+    // A client can invent a cursor, so a later page is omitted only if its session's action has been logged.
+    const session = request.slice(0, request.lastIndexOf('/'));
+    if (
+      outcome === 'ok' &&
+      isRepeat(this.#recentActions, [user, session, action, target, detail.slice(0, TEXT_LENGTH_MAX)]) &&
+      audited.isLaterPage
+    )
+      return;
     if (isEffective || this.#failureLimiter.tryAdmit(user ?? ''))
       this.#write({ ...actor, action, target, detail, outcome, request, suppressed: 0 });
   }
+}
 
-  #isRetry(key: string): boolean {
-    if (this.#recentCommands.has(key)) return true;
-    if (this.#recentCommands.size === RECENT_COMMANDS_MAX)
-      this.#recentCommands.delete(this.#recentCommands.values().next().value as string);
-    this.#recentCommands.add(key);
-    return false;
-  }
+/** Adds an entry to `recent`, and returns true if it was already there. */
+function isRepeat(recent: Set<string>, entry: readonly unknown[]): boolean {
+  const key = JSON.stringify(entry);
+  if (recent.has(key)) return true;
+  if (recent.size === RECENT_COMMANDS_MAX) recent.delete(recent.values().next().value as string);
+  recent.add(key);
+  return false;
 }
 
 function actorOf({ user, address = '', origin }: Requester): Actor {
@@ -158,7 +170,7 @@ function sanitizeClaim(claim: string | null): string | null {
 
 function outcomeOf(response: WireMessage): string {
   if (response.kind === 'failure') return response.definite ? response.code : 'unknown';
-  return rejectionCodeOf(response) ?? 'ok';
+  return response.kind === 'pending' ? 'unknown' : (rejectionCodeOf(response) ?? 'ok');
 }
 
 /** Redacts before truncating. Replaces Unicode line separators, which JSON does not escape and some tools split at. */

@@ -16,6 +16,7 @@ const DURATION_MS_COLUMNS: ReadonlySet<string> = new Set([
   'delay',
   'oldest',
   'until',
+  'running',
   'every',
   'pausedFor',
   'limitedFor',

@@ -46,6 +46,7 @@ export interface StateRecord {
   readonly bits: number;
   readonly due: number;
   readonly holder: number;
+  /** If the state bits have no expiry flag: the Unix time at which a running message started, or 0. */
   readonly expiry: number;
 }
 

@@ -66,6 +66,11 @@ export function isUnconfirmed(bits: number): boolean {
   return (bits & UNCONFIRMED_FLAG) !== 0;
 }
 
+/** True if the message is in flight, and its worker has confirmed the delivery. */
+export function isRunning(bits: number): boolean {
+  return (bits & (STATE_MASK | UNCONFIRMED_FLAG)) === STATES.taken;
+}
+
 export function markPartitioned(bits: number): number {
   return bits | PARTITIONED_FLAG;
 }

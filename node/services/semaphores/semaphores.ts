@@ -11,6 +11,7 @@ import { RULES_V9 } from '../../engine/rules.js';
 import {
   type Command,
   type CommandId,
+  changeResult,
   type Effects,
   type GroupResourceUsage,
   type GroupService,
@@ -19,7 +20,6 @@ import {
   PENDING,
   type Position,
   rejection,
-  result,
   TOO_MANY_PENDING,
   TOO_MANY_UNCONFIRMED,
 } from '../../engine/service.js';
@@ -168,7 +168,12 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
     if (stored !== undefined || limit > 0 || !this.#tables.exists(name)) storedLimits.put(name, limit);
     if (isLowered) this.#rejectWaitersOverLimit(name, 0, at, effects);
     this.#serveWaiters(name, at, effects);
-    return this.#permitsResponse(this.#tables.heldByName.get(name) ?? 0, name, this.#tables.reportedLimitOf(name));
+    return this.#permitsResponse(
+      this.#tables.heldByName.get(name) ?? 0,
+      name,
+      this.#tables.reportedLimitOf(name),
+      limit !== (stored ?? 0),
+    );
   }
 
   #acquire(command: Command, argument: FieldsOf<'sem.acquire'>, at: Position, effects: Effects): Outcome {
@@ -305,9 +310,9 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
     );
   }
 
-  #permitsResponse(heldPermits: number, name: string, requested: number | undefined): Outcome {
+  #permitsResponse(heldPermits: number, name: string, requested: number | undefined, hasChanged = true): Outcome {
     const limit = this.#tables.limitFor(name, requested);
-    return result(encodeIntegers([limit, this.#tables.freePermits(name, limit), heldPermits]));
+    return changeResult(encodeIntegers([limit, this.#tables.freePermits(name, limit), heldPermits]), hasChanged);
   }
 }
 

@@ -179,7 +179,13 @@ export function decodeJob<Job, Result>(row: JobRow): JobInfo<Job, Result> {
   const [chunkedBody, chunkedResult] = [parseReference(body), parseReference(result)];
   const inlineBody = chunkedBody === undefined ? body : chunkedBody.inline.length > 0 ? chunkedBody.inline : null;
   const { value, ...resultError } = decodeResult(chunkedResult ? null : result);
-  const { name = null, key = null, position, ...otherAttributes } = Object.fromEntries(attributes.map(decodeAttribute));
+  const {
+    name = null,
+    key = null,
+    running_ms = null,
+    position,
+    ...otherAttributes
+  } = Object.fromEntries(attributes.map(decodeAttribute));
   // The cast is unchecked, because the application declares the types of bodies and results.
   return {
     id,
@@ -196,6 +202,7 @@ export function decodeJob<Job, Result>(row: JobRow): JobInfo<Job, Result> {
     result: value,
     ...resultError,
     until_ms,
+    running_ms,
     created_at: toDate(created),
     started_at: toDate(started),
     finished_at: toDate(finished),

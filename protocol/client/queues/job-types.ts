@@ -85,9 +85,17 @@ export interface JobFields {
    * milliseconds. 0 in other states.
    */
   readonly until_ms: number;
+  /**
+   * How long the current attempt of a job in flight has been running, in milliseconds. Null in other states, and while
+   * the job waits in its worker's prefetch buffer.
+   */
+  readonly running_ms: number | null;
   /** When the job was produced. Null unless the job has a name or a key, or it or its queue had retention then. */
   readonly created_at: Date | null;
-  /** When the job was last delivered. Null if it was never delivered, or if the job's times are not recorded. */
+  /**
+   * When the job was last delivered. If the job's times are not recorded: when the handler of a running job started,
+   * and otherwise null.
+   */
   readonly started_at: Date | null;
   /** When the job completed or became dead. Null in other states, or if the job's times are not recorded. */
   readonly finished_at: Date | null;

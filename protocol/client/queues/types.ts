@@ -552,6 +552,8 @@ export interface QueuedMessage<Job = unknown> {
    * milliseconds. 0 in other states.
    */
   readonly until_ms: number;
+  /** How long the current attempt has been running, in milliseconds. Absent unless a handler has the message. */
+  readonly running_ms?: number;
   /**
    * Why the last attempt failed: the message of the error and of its causes, or the reason passed to `reject()`, up to
    * 255 characters. `''` if there is none.

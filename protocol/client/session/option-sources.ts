@@ -13,7 +13,7 @@ const RESULTS = Object.values({
   ],
   job: [
     'id body deliveries failures',
-    'name key state priority group until_ms reason stack error progress result resultError position attributes created_at started_at finished_at',
+    'name key state priority group until_ms running_ms reason stack error progress result resultError position attributes created_at started_at finished_at',
   ],
   response: ['node group term index', 'value ms'],
 } as const).map(([signature, others]) => ({

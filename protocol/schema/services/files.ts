@@ -273,6 +273,7 @@ export const FILE_SERVICE = {
       text: (put) => formatPut(put),
     }),
     'file.remove': command(113, {
+      audit: { covers: ({ purge }) => purge },
       since: 2,
       needs: ({ path }) => [writeAccess('file', path)],
       argument: params(PATH, CONDITION, PURGE),

@@ -85,6 +85,7 @@ export const SEMAPHORE_SERVICE = {
   },
   operations: {
     'sem.set': command(48, {
+      audit: 'always',
       since: 1,
       needs: ({ name }) => [writeAccess('sem', name)],
       grows: true,

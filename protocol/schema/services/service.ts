@@ -57,6 +57,16 @@ export interface SubscriptionRules<A, R> {
   canWait?(result: R): boolean;
 }
 
+/** Selects and describes the requests of an operation that the audit log records. */
+export interface AuditRule<A> {
+  /** False for an ordinary request, which is not recorded. Default: true. */
+  covers?(argument: A): boolean;
+  /** True if the request continues a paged action, which is recorded once. */
+  isLaterPage?(argument: A): boolean;
+  /** The arguments to record that the operation's `text` omits. They must contain no secrets or bodies. */
+  details?(argument: A): Readonly<Record<string, string | number | boolean | undefined>>;
+}
+
 /** A command or read with the argument type `A` and the result type `R`, each encoded as one MessagePack value. */
 export interface Operation<A, R, F extends OperationKind = OperationKind, L = Argument<A>> extends OperationTraits {
   readonly number: number;
@@ -98,6 +108,11 @@ export interface Operation<A, R, F extends OperationKind = OperationKind, L = Ar
   staged?(argument: A): StagedFileRef;
   /** Set if the read can also be opened as a subscription. */
   readonly subscription?: SubscriptionRules<A, R>;
+  /**
+   * When the audit log records the operation. Default: always if it needs a privileged permission, otherwise never. A
+   * command whose outcome has `isUnchanged` is never recorded.
+   */
+  readonly audit?: 'always' | 'if forbidden' | AuditRule<A>;
   /** Describes the operation in the protocol reference, which appends the help of each parameter. */
   readonly description: string;
   /** Formats a request for the log view, given its envelope's name and sequence number. @throws FieldError */
@@ -133,7 +148,7 @@ function createOperation<L extends Argument, R>(
   kind: OperationKind,
   spec: OperationSpec<L, R>,
 ): Operation<unknown, R> {
-  const { text, summary = text, grows = false, needs, staged, subscription, argumentSince, ...rest } = spec;
+  const { text, summary = text, grows = false, needs, staged, subscription, argumentSince, audit, ...rest } = spec;
   const { argument } = spec;
   const toFields = argument.toFields as (value: unknown) => Decoded<L>;
   const toWire = (fields: unknown) => fields && argument.toTuple(fields);
@@ -148,6 +163,16 @@ function createOperation<L extends Argument, R>(
     },
     ...rest,
     ...((argumentSince || hasNewerPart(argument, spec.since)) && { argumentSince: sinceOf }),
+    ...(audit && {
+      audit:
+        typeof audit === 'string'
+          ? audit
+          : {
+              covers: (value) => audit.covers?.(toFields(value)) ?? true,
+              isLaterPage: (value) => audit.isLaterPage?.(toFields(value)) ?? false,
+              details: (value) => audit.details?.(toFields(value)) ?? {},
+            },
+    }),
     ...(staged && { staged: (value) => staged(toFields(value)) }),
     ...(subscription && {
       subscription: {

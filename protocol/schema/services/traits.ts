@@ -31,6 +31,4 @@ export interface OperationTraits {
   readonly listsShard?: true;
   /** Clients and caches send the operation on their own behalf, and no application waits for it. */
   readonly isHousekeeping?: true;
-  /** When the audit log records the operation. Default: always if it needs a privileged permission, otherwise never. */
-  readonly audit?: 'always' | 'if forbidden';
 }

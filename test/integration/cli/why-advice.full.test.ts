@@ -88,8 +88,8 @@ describe('the advice of why', () => {
 
   it('names the states of a worker that the cluster cannot distinguish', async () => {
     await queue.produceMany([1, 2]);
-    await queue.consume();
-    expect((await queue.why(1)).message).to.include('running or prefetched');
+    await (await queue.consume())[0]?.extend();
+    expect((await queue.why(1)).message).to.match(/has been running for \d+m?s, unless its worker has stopped/);
     expect((await queue.why(2)).message).to.include('may be busy, paused');
   });
 

@@ -247,6 +247,17 @@ describe('why', () => {
     expect(await queue.why({ key: 'k' })).to.include({ cause: 'completed', id: 1, worker: null });
   });
 
+  it('shows the running time of a job in flight in `job`, `why` and `peek`', async () => {
+    await (await addAndTake()).extend();
+    await add();
+    const { running, started } = (await run(`job ${name} 1`)) as Record<string, unknown>;
+    expect([typeof running, typeof started]).to.deep.equal(['number', 'string']);
+    expect((await queue.why(1)).message).to.include('has been running for');
+    const rows = (await run(`peek ${name}`)) as Record<string, unknown>[];
+    expect(rows.map((row) => Object.keys(row).at(-1))).to.deep.equal(['running', 'running']);
+    expect(rows.map((row) => row['running'] === null)).to.deep.equal([false, true]);
+  });
+
   it('counts the queues that the node status omits', async () => {
     for (let i = 0; i < 40; i++) await cluster.queue(`${name}${i}`).produce(0);
     expect(Math.max(...(await readNodeStates()).map((state) => state.unlisted_queues ?? 0))).to.be.at.least(32);

@@ -34,7 +34,7 @@ export function createJobCollection(queue: string, state: JobFilter): Collection
       { header: 'NAME', kind: 'text' },
       { header: 'KEY', kind: 'text', isOptional: true },
       { header: 'FAILURES', kind: 'number', isOptional: true },
-      { header: isCompleted ? 'FINISHED' : isFinished ? 'FAILED' : 'DUE' },
+      { header: isCompleted ? 'FINISHED' : isFinished ? 'FAILED' : state === 'taken' ? 'RUNNING' : 'DUE' },
       { header: 'BODY', kind: 'text' },
       { header: isCompleted ? 'RESULT' : 'ERROR', kind: 'text' },
     ],
@@ -42,6 +42,7 @@ export function createJobCollection(queue: string, state: JobFilter): Collection
       ...(state === 'delayed' ? [{ label: 'due first', rank: 'urgency' }] : []),
       { label: isFinished ? 'oldest first' : 'reverse delivery order' },
       { label: 'most failures first', rank: 'failures' },
+      ...(state === 'taken' ? [{ label: 'longest running first', rank: 'running' }] : []),
     ],
     emptyText: isCompleted
       ? 'No completed job is retained.'
@@ -151,8 +152,9 @@ function outcomeText(job: JobInfo): string {
   return job.state === 'completed' ? partText(job, 'result') : (job.error?.reason ?? '');
 }
 
-function timeText({ state, until_ms, finished_at, error }: JobInfo, filter: JobFilter): string {
+function timeText({ state, until_ms, running_ms, finished_at, error }: JobInfo, filter: JobFilter): string {
   if (state === 'delayed') return `in ${formatAge(until_ms)}`;
+  if (running_ms !== null) return `${filter === 'taken' ? '' : 'running '}${formatAge(running_ms)}`;
   const finished = filter === 'dead' || filter === 'completed' ? (finished_at ?? error?.failed_at) : null;
   return finished ? `${formatAge(Date.now() - finished.getTime())} ago` : '';
 }
@@ -162,7 +164,7 @@ function toItem(job: JobInfo, filter: JobFilter): ListItem {
   return {
     id: String(id),
     cursor: cursorOf(job),
-    ranks: { failures, urgency: -until_ms },
+    ranks: { failures, urgency: -until_ms, running: job.running_ms ?? 0 },
     cells: [
       String(id),
       filter === 'all' ? stateText(state) : '',

@@ -94,6 +94,7 @@ export function describeJob(queue: string, job: JobInfo, wall_ms: number, contex
       ...causeFields(diagnosis),
       ['worker', diagnosis?.worker ? `${client} (session ${diagnosis.worker})`.trimStart() : ''],
       ['delay ends in', state === 'delayed' ? formatAge(until_ms) : ''],
+      ['running for', job.running_ms === null ? '' : formatAge(job.running_ms)],
       ['timeout', state === 'taken' && until_ms > 0 ? describeTimeout(until_ms) : ''],
       ['attempts', `${job.deliveries} delivered, ${job.failures} failed`],
       ['priority', String(job.priority)],

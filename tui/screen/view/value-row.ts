@@ -34,7 +34,16 @@ export function recordRow(record: Readonly<Record<string, unknown>>): ScreenRow 
   return spans;
 }
 
-const DURATION_FIELDS: ReadonlySet<string> = new Set(['since', 'ttl', 'age', 'oldest', 'left', 'until', 'every']);
+const DURATION_FIELDS: ReadonlySet<string> = new Set([
+  'since',
+  'ttl',
+  'age',
+  'oldest',
+  'left',
+  'until',
+  'running',
+  'every',
+]);
 
 /** True if the value is a number, and fields of this name hold milliseconds. */
 export function isDuration(key: string, value: unknown): value is number {

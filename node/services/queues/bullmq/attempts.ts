@@ -157,7 +157,7 @@ export class Attempts {
     this.#tokens.put(queue, id, { delivery, token });
     if (at.rulesVersion < RULES_V8) return;
     this.#lifecycle.sessionless.setVisibility(queue, id, delivery, lock_ms);
-    this.#lifecycle.extendDelivery(queue, this.#locate(queue, id), session, at.time + visibilityOfLock(lock_ms));
+    this.#lifecycle.extendDelivery(queue, this.#locate(queue, id), session, at.time + visibilityOfLock(lock_ms), at);
   }
 
   /** BullMQ emits no `drained` if the worker's fetch finds a pause, a delayed job or the rate limit. */

@@ -195,7 +195,7 @@ export class JobChanges {
     const until = at.time + visibilityOfLock(fields.value ?? 0);
     // A job that has outlived its session returns at the end of its lock.
     const isSessionless = location.page.recordAt(location.slot).holder === NO_SESSION;
-    this.#lifecycle.extendDelivery(queue, location, session, isSessionless ? until - LOCK_MARGIN_MS : until);
+    this.#lifecycle.extendDelivery(queue, location, session, isSessionless ? until - LOCK_MARGIN_MS : until, at);
     return 1;
   }
 

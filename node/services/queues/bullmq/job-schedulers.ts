@@ -10,7 +10,7 @@ import { bullMQKeyOf } from '../../../../protocol/schema/services/queues/bullmq-
 import { QUEUE_NAMING } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { NULL_VALUE } from '../../../engine/fast-codec.js';
 import type { Outcome } from '../../../engine/service.js';
-import { result } from '../../../engine/service.js';
+import { changeResult } from '../../../engine/service.js';
 import type { BlockedKey } from '../../transactions/direct-keys.js';
 import { encodeResult } from '../commands/commands.js';
 import { volumeOf } from '../commands/produce-handler.js';
@@ -21,7 +21,7 @@ import { refuse, toCount, tryEncode } from './stored-jobs.js';
 
 /** How many later runs an interval scheduler tries if the id of its next job is taken. */
 const SLOTS_MAX = 32;
-const UNCHANGED = result(NULL_VALUE);
+const UNCHANGED = changeResult(NULL_VALUE, false);
 
 const jobIdAt = (schedulerId: string, time: number) => `repeat:${schedulerId}:${time}`;
 

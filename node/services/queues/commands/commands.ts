@@ -9,7 +9,7 @@ import type { QueueSettingsChange } from '../../../../protocol/schema/services/q
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import { NULL_VALUE, writeInteger } from '../../../engine/fast-codec.js';
 import { RULES_V4, RULES_V5, RULES_V6 } from '../../../engine/rules.js';
-import { type Command, type Instant, type Outcome, rejection, result } from '../../../engine/service.js';
+import { type Command, changeResult, type Instant, type Outcome, rejection, result } from '../../../engine/service.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import type { MessageVolume } from '../../messages/counts.js';
 import { NEW_RECORD } from '../../messages/message-page.js';
@@ -149,10 +149,12 @@ export class QueueCommands {
   }
 
   configure({ changes }: FieldsOf<'queue.configure'>, context: QueueCommandContext): Outcome {
-    return (
-      this.changeSettings(Object.fromEntries(changes), context) ??
-      encodeResult(this.#lifecycle.settings.list(context.queue, context.at))
-    );
+    const encodeSettings = () => encode(this.#lifecycle.settings.list(context.queue, context.at));
+    const previous = encodeSettings();
+    const refusal = this.changeSettings(Object.fromEntries(changes), context);
+    if (refusal !== undefined) return refusal;
+    const current = encodeSettings();
+    return changeResult(current, !current.equals(previous));
   }
 
   /** Applies all of `change`, or returns an error response and changes nothing. */
@@ -210,7 +212,7 @@ export class QueueCommands {
     if (isUnrecorded && requested_ms === 0) visibility_ms = Math.max(visibility_ms, due - at.time);
     const holder = sessionless || chosen_ms !== undefined ? NO_SESSION : session;
     if (holder === NO_SESSION) this.#lifecycle.sessionless.setVisibility(queue, id, delivery, visibility_ms);
-    this.#lifecycle.extendDelivery(queue, location, holder, at.time + visibility_ms);
+    this.#lifecycle.extendDelivery(queue, location, holder, at.time + visibility_ms, at);
     return result(writeInteger(visibility_ms));
   }
 

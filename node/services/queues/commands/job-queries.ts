@@ -22,7 +22,7 @@ const ATTRIBUTES_MAX = JOB_ADMIN_SERVICE.limits.job_attributes_max.value;
 /** Leaves room in a frame for a body of `RESPONSE_BYTES_MAX`, a progress value, and an error or a result. */
 const ATTRIBUTES_BYTES_MAX = 300_000;
 
-/** With `isBrief`, a job in its queue has no stack trace and no progress, and only its name and key as attributes. */
+/** With `isBrief`, a job in its queue has no stack trace and no progress, and only its name, key and running time as attributes. */
 export function getJob(
   lifecycle: MessageLifecycle,
   queue: string,
@@ -71,6 +71,8 @@ function toQueuedJobRow(
   const priority = lifecycle.messages.getOrCreate(queue).priorityOf(location);
   const deliveries = lifecycle.deliveryNumbers.lastNumber(queue, id, bits);
   const error = lastErrorOf(lifecycle, queue, id, now);
+  const started = timeline.started || lifecycle.startTimeOf(queue, location, now);
+  const running_ms = lifecycle.runningTimeOf(queue, location, now);
   const attributes = isBrief ? lifecycle.identities.describe(queue, id) : attributesOf(lifecycle, queue, location, now);
   return [
     id,
@@ -89,8 +91,12 @@ function toQueuedJobRow(
       : (lifecycle.sessionless.find(queue, id, deliveries)?.progress ?? progressOf(lifecycle, queue, timeline)),
     null,
     // A job that was redriven still has the time at which it became a dead letter.
-    toTimes(state === 'dead' ? timeline : { ...timeline, finished: 0 }),
-    fillPage(attributes, ATTRIBUTES_MAX, ATTRIBUTES_BYTES_MAX).rows,
+    toTimes(state === 'dead' ? timeline : { ...timeline, started, finished: 0 }),
+    fillPage(
+      running_ms === undefined ? attributes : [['running_ms', running_ms] as const, ...attributes],
+      ATTRIBUTES_MAX,
+      ATTRIBUTES_BYTES_MAX,
+    ).rows,
   ];
 }
 

@@ -69,14 +69,14 @@ export function confirmDelivery(
   id: number,
   delivery: number,
   { session, visibility_ms }: ReceivingWorker,
-  { time }: Instant,
+  at: Instant,
 ): void {
   const location = lifecycle.locate(queue, id);
   if (location === undefined) return;
   const { bits } = location.page.recordAt(location.slot);
   if (!isUnconfirmed(bits) || lifecycle.deliveryNumbers.lastNumber(queue, id, bits) !== delivery) return;
   if (stateOf(bits) === STATES.taken || canRegain(lifecycle, queue, id))
-    lifecycle.extendDelivery(queue, location, session, time + visibility_ms);
+    lifecycle.extendDelivery(queue, location, session, at.time + visibility_ms, at);
 }
 
 /** Requeues a message that its session never received, without counting a failure. */

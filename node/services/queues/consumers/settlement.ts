@@ -139,7 +139,7 @@ export function recoverJob(
   const delivery = lifecycle.deliveryNumbers.lastNumber(queue, location.id, bits);
   // A manually fetched BullMQ job keeps its lock. Its timer then requeues it, even if no worker checks for stalled jobs.
   if (due - LOCK_MARGIN_MS > at.time && lifecycle.sessionless.find(queue, location.id, delivery)) {
-    lifecycle.extendDelivery(queue, location, NO_SESSION, due - LOCK_MARGIN_MS);
+    lifecycle.extendDelivery(queue, location, NO_SESSION, due - LOCK_MARGIN_MS, at);
     return;
   }
   if (!lifecycle.settings.get(queue).quarantine) {

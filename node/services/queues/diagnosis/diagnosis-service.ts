@@ -76,7 +76,13 @@ export class QueueDiagnosisService implements GroupService<typeof QUEUE_DIAGNOSI
     const location = this.#lifecycle.locate(queue, id);
     if (location === undefined) return this.#lifecycle.hasJob(queue, id) ? { id, state: 'completed' } : {};
     const state = stateNameAt(location);
-    if (state === 'taken') return { id, state, session: location.page.recordAt(location.slot).holder || undefined };
+    if (state === 'taken')
+      return {
+        id,
+        state,
+        session: location.page.recordAt(location.slot).holder || undefined,
+        running_ms: this.#lifecycle.runningTimeOf(queue, location, now),
+      };
     const priority = this.#lifecycle.messages.find(queue)?.priorityOf(location) ?? 0;
     return {
       id,

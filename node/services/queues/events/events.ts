@@ -15,7 +15,7 @@ import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queue
 import { ChangeFeed } from '../../../engine/change-feed.js';
 import { hasBudget } from '../../../engine/entry-budget.js';
 import { fillPage } from '../../../engine/paging.js';
-import { RULES_V4, RULES_V5 } from '../../../engine/rules.js';
+import { RULES_V4, RULES_V5, RULES_V10 } from '../../../engine/rules.js';
 import {
   type Command,
   type Effects,
@@ -249,8 +249,19 @@ export class JobEvents implements JobFeature {
   }
 
   recordTime(queue: string, id: number, field: 'started' | 'finished', at: Instant): void {
-    if (this.#needsTimes(queue, at) || (at.rulesVersion >= RULES_V5 && this.#times.get(queue, id).created > 0))
+    if (this.#needsTimes(queue, at) || this.#hasOwnTimes(queue, id, at))
       this.#times.set(queue, id, field, at.wall ?? 0);
+  }
+
+  /** Records the start of a job even if its queue needs no times. Its later times are then recorded too. */
+  recordStart(queue: string, id: number, at: Instant): void {
+    this.#times.set(queue, id, 'started', at.wall ?? 0);
+  }
+
+  #hasOwnTimes(queue: string, id: number, { rulesVersion }: Instant): boolean {
+    if (rulesVersion < RULES_V5) return false;
+    const { created, started } = this.#times.get(queue, id);
+    return created > 0 || (started > 0 && rulesVersion >= RULES_V10);
   }
 
   #needsTimes(queue: string, { rulesVersion }: Instant): boolean {

@@ -3,7 +3,13 @@
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { DEFAULT_QUEUE } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { SCHEDULE_SERVICE } from '../../../../protocol/schema/services/queues/schedules.js';
-import { type GroupResourceUsage, type GroupService, type Handlers, result } from '../../../engine/service.js';
+import {
+  changeResult,
+  type GroupResourceUsage,
+  type GroupService,
+  type Handlers,
+  result,
+} from '../../../engine/service.js';
 import type { ShardQueueService } from '../queues.js';
 import { listSchedules } from '../schedules/schedule-listing.js';
 
@@ -11,8 +17,10 @@ export class ScheduleService implements GroupService<typeof SCHEDULE_SERVICE> {
   readonly declaration = SCHEDULE_SERVICE;
   readonly handlers: Handlers<typeof SCHEDULE_SERVICE> = {
     'schedule.set': (argument, { name }, at) => this.#queues.setSchedule(name || DEFAULT_QUEUE, argument, at),
-    'queue.unschedule': ({ name: schedule }, { name }) =>
-      result(encode(this.#queues.schedules.remove(name || DEFAULT_QUEUE, schedule))),
+    'queue.unschedule': ({ name: schedule }, { name }) => {
+      const hasExisted = this.#queues.schedules.remove(name || DEFAULT_QUEUE, schedule);
+      return changeResult(encode(hasExisted), hasExisted);
+    },
     'schedule.list': (argument, { name }, now) =>
       result(encode(listSchedules(this.#queues.schedules, name || DEFAULT_QUEUE, argument, true, now))),
   };

@@ -6,6 +6,7 @@ import { ACK_STATUS, DEFAULT_QUEUE } from '../../../../protocol/schema/services/
 import { QUEUE_THROTTLE_SERVICE } from '../../../../protocol/schema/services/queues/queue-throttles.js';
 import { NULL_VALUE } from '../../../engine/fast-codec.js';
 import {
+  changeResult,
   type GroupResourceUsage,
   type GroupService,
   type Handlers,
@@ -31,11 +32,13 @@ export class QueueThrottleService implements GroupService<typeof QUEUE_THROTTLE_
     this.#lifecycle = queues.lifecycle;
     this.handlers = {
       'queue.throttle': queues.wrapHandler((argument, context) => this.#throttle(argument, context)),
-      'queue.pause': queues.wrapHandler(
-        ({ group, pause_ms }, { queue, at }) =>
-          this.#pause(queue, group, pause_ms, at) ?? result(encode(this.#remaining(queue, group, at).paused_ms)),
-        'marked',
-      ),
+      'queue.pause': queues.wrapHandler(({ group, pause_ms }, { queue, at }) => {
+        const isProlonged = pause_ms > this.#remaining(queue, group, at).paused_ms;
+        return (
+          this.#pause(queue, group, pause_ms, at) ??
+          changeResult(encode(this.#remaining(queue, group, at).paused_ms), isProlonged)
+        );
+      }, 'marked'),
       'queue.resume_group': queues.wrapHandler(({ group }, { queue, at }) => {
         this.#lifecycle.groupThrottles.resume(queue, group, at.date);
         return result(NULL_VALUE);

@@ -10,7 +10,7 @@ import { CONFIRMATION_MS_MAX } from '../../../../protocol/schema/services/queues
 import { type MessageState, PRIORITY } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { RATE_PERIOD_MS } from '../../../../protocol/schema/services/queues/queue-settings.js';
 import { EntryBudget, hasBudget, TIMERS_PER_ENTRY_MAX } from '../../../engine/entry-budget.js';
-import { RULES_V4, RULES_V5 } from '../../../engine/rules.js';
+import { RULES_V4, RULES_V5, RULES_V10 } from '../../../engine/rules.js';
 import type { Instant } from '../../../engine/service.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import { NEW_RECORD, type StateRecord } from '../../messages/message-page.js';
@@ -21,6 +21,7 @@ import {
   hasExpired,
   hasExpiry,
   incrementFailures,
+  isRunning,
   markDelivered,
   markUnconfirmed,
   NEW_MESSAGE_BITS,
@@ -152,8 +153,12 @@ export class MessageLifecycle extends QueueStores {
    * Keeps a delivered message in flight until the cluster time `until`. `session` becomes its holder if it has none,
    * unless the delivery is sessionless. `NO_SESSION` takes the message from its holder.
    */
-  extendDelivery(queue: string, location: MessageLocation, session: number, until: number): void {
+  extendDelivery(queue: string, location: MessageLocation, session: number, until: number, at: Instant): void {
     const { bits, holder, expiry } = location.page.recordAt(location.slot);
+    // A worker confirms a delivery when it starts the handler, so the time in its prefetch buffer does not count.
+    const isStart = !isRunning(bits) && at.rulesVersion >= RULES_V10;
+    // A job that is returned unstarted can still expire, so its expiry must stay.
+    if (isStart && hasExpiry(bits)) this.events.recordStart(queue, location.id, at);
     this.quarantine.cancelIdleSessionWait(queue, location.id);
     const delivery = this.deliveryNumbers.lastNumber(queue, location.id, bits);
     const isSessionless =
@@ -164,8 +169,21 @@ export class MessageLifecycle extends QueueStores {
       bits: withState(bits, STATES.taken),
       due: until,
       holder: isSessionless ? NO_SESSION : holder || session,
-      expiry,
+      expiry: isStart && !hasExpiry(bits) ? Math.min(at.wall ?? 0, Number.MAX_SAFE_INTEGER) : expiry,
     });
+  }
+
+  /** Returns the Unix time at which the handler of a job in flight started, or 0 if it has not or that is unknown. */
+  startTimeOf(queue: string, { id, page, slot }: MessageLocation, { rulesVersion }: Instant): number {
+    const { bits, expiry } = page.recordAt(slot);
+    if (!isRunning(bits) || rulesVersion < RULES_V10) return 0;
+    return hasExpiry(bits) ? this.events.timelineOf(queue, id).started : expiry;
+  }
+
+  /** Returns the ms since `startTimeOf`, including downtime, or undefined if there is no such time. */
+  runningTimeOf(queue: string, location: MessageLocation, now: Instant): number | undefined {
+    const started = this.startTimeOf(queue, location, now);
+    return started === 0 ? undefined : Math.max(0, (now.wall ?? 0) - started);
   }
 
   /** Returns a message to its position in the queue, immediately or after `delay_ms`, unless it has expired. */
@@ -282,7 +300,8 @@ export class MessageLifecycle extends QueueStores {
       this.reschedule(queue, location, due);
       return;
     }
-    const { bits, expiry } = location.page.recordAt(location.slot);
+    const { bits, expiry: stored } = location.page.recordAt(location.slot);
+    const expiry = hasExpiry(bits) ? stored : 0;
     this.#setState(queue, location, { bits: withState(bits, STATES.ready), due: expiry, holder: 0, expiry });
     this.counts.latencies.startTiming(queue, id, this.messages.time);
     this.groupThrottles.holdBack(queue, id);

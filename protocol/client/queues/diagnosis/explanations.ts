@@ -111,11 +111,11 @@ const WORDINGS: Record<Cause, (context: Context) => Wording> = {
   unique: (context) => wordBlock(context, 'waits for an earlier job with the same unique key'),
   children: (context) => wordBlock(context, 'waits for its children'),
   ready: ({ job }) => ({ message: `${job} is ready, and a worker is requesting jobs` }),
-  running: ({ job }) => ({
-    message: `${job} is in flight: it is running or prefetched, unless its worker has stopped responding`,
+  running: ({ job, facts: { running_ms } }) => ({
+    message: `${job} is in flight: it ${running_ms === undefined ? 'is running or prefetched' : `has been running for ${formatTime(running_ms)}`}, unless its worker has stopped responding`,
   }),
-  stalled: ({ job }) => ({
-    message: `${job} is active, but its BullMQ lock has expired, so a worker's next stalled check requeues it; its processor may still be running: check for a blocked event loop or a short \`lockDuration\``,
+  stalled: ({ job, facts: { running_ms } }) => ({
+    message: `${job} is active${running_ms === undefined ? '' : ` and started ${formatTime(running_ms)} ago`}, but its BullMQ lock has expired, so a worker's next stalled check requeues it; its processor may still be running: check for a blocked event loop or a short \`lockDuration\``,
   }),
   dead(context) {
     const { facts, job, queue, blocking } = context;

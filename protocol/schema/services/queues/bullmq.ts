@@ -399,6 +399,17 @@ export const BULLMQ_SERVICE = {
       text: ({ job, action }, queue) => `${queuePrefix(queue)}bullmq ${action} ${JSON.stringify(job)}`,
     }),
     'bullmq.manage': command(45, {
+      audit: {
+        covers: ({ action, fields }) =>
+          action === 'limit'
+            ? Boolean(fromPairs(fields).value)
+            : action !== 'retry' && action !== 'promote' && action !== 'stalled',
+        isLaterPage: ({ fields }) => Boolean(fromPairs(fields).cursor?.length),
+        details({ fields }) {
+          const { state, age_ms, value, force } = fromPairs(fields);
+          return { state, age_ms, value, force };
+        },
+      },
       ...WRITE,
       lasting: ['wait'],
       argument: params(
@@ -412,6 +423,7 @@ export const BULLMQ_SERVICE = {
       text: ({ action }, queue) => `${queuePrefix(queue)}bullmq ${action}`,
     }),
     'bullmq.schedule': command(46, {
+      audit: { covers: ({ action }) => action === 'remove', details: ({ id }) => ({ id }) },
       ...WRITE,
       lasting: ['wait'],
       needs: ({ id }, queue) => [

@@ -114,7 +114,7 @@ export const JOB_ADMIN_SERVICE = {
       argument: params(JOB_ID),
       result: orNull(JOB_ROW),
       description:
-        'Returns one job. Result: nil if the queue neither has nor retains the job. Times are Unix times in ms, or nil if they were not recorded. The body is nil if the job has completed and its body is not retained, or if the body has more than 500,000 bytes: read such a body with `queue.lookup`.',
+        'Returns one job. Result: nil if the queue neither has nor retains the job. Times are Unix times in ms, or nil if they were not recorded. A job in flight has the attribute `running_ms` once its worker has confirmed the delivery. The body is nil if the job has completed and its body is not retained, or if the body has more than 500,000 bytes: read such a body with `queue.lookup`.',
       text: ({ id }, queue) => `${queuePrefix(queue)}job ${id}`,
     }),
     'queue.retry': command(202, {
@@ -156,7 +156,7 @@ export const JOB_ADMIN_SERVICE = {
       ),
       result: namedFields({ jobs: list(JOB_ROW, messages_per_command_max.value), cursor: CURSOR, offset: u53 }),
       description:
-        'Lists jobs in delivery order. Argument: `by_finish` is possible for `dead`, and the only order for `completed`. `brief` omits the stack trace, the progress and all attributes except `name` and `key`. To start after a job, set `cursor` to `[priority, job ID]`, or with `by_finish` to `[job ID]`. Result: `jobs`: each as from `queue.get`. A page can be shorter than `most`, such as on a replica that must read the bodies from disk. If the result has a `cursor`, more jobs can follow, even after an empty page: repeat the read with that `cursor` and the returned `offset`.',
+        'Lists jobs in delivery order. Argument: `by_finish` is possible for `dead`, and the only order for `completed`. `brief` omits the stack trace, the progress and all attributes except `name`, `key` and `running_ms`. To start after a job, set `cursor` to `[priority, job ID]`, or with `by_finish` to `[job ID]`. Result: `jobs`: each as from `queue.get`. A page can be shorter than `most`, such as on a replica that must read the bodies from disk. If the result has a `cursor`, more jobs can follow, even after an empty page: repeat the read with that `cursor` and the returned `offset`.',
       text: (_, queue) => `${queuePrefix(queue)}peek`,
     }),
     'queue.counts': read(213, {
@@ -178,6 +178,7 @@ export const JOB_ADMIN_SERVICE = {
       text: (_, queue) => `${queuePrefix(queue)}counts`,
     }),
     'queue.clean': command(214, {
+      audit: { covers: ({ id }) => id === undefined, isLaterPage: ({ cursor = [] }) => cursor.length > 0 },
       since: 5,
       ...WRITES_QUEUE,
       argument: namedParams(

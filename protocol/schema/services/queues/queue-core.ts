@@ -186,6 +186,7 @@ export const CORE_OPERATIONS = {
     text: (_, queue) => `${queuePrefix(queue)}queue.workers`,
   }),
   'queue.configure': command(183, {
+    audit: 'always',
     since: 4,
     ...WRITES_QUEUE,
     argument: params(param('changes', SETTING_CHANGES, 'the settings to change')),
@@ -212,7 +213,7 @@ export const CORE_OPERATIONS = {
     text: ({ most }, queue) => `${queuePrefix(queue)}redrive ${most || 'all'}`,
   }),
   'queue.clear': command(139, {
-    audit: 'always',
+    audit: { isLaterPage: ({ cursor }) => cursor > 0 },
     since: 4,
     ...WRITES_QUEUE,
     argument: params(
@@ -229,7 +230,7 @@ export const CORE_OPERATIONS = {
     text: ({ state }, queue) => `${queuePrefix(queue)}purge${state === '' ? '' : ` ${state}`}`,
   }),
   'queue.empty': command(207, {
-    audit: 'always',
+    audit: { isLaterPage: ({ cursor }) => cursor > 0 },
     since: 5,
     ...WRITES_QUEUE,
     argument: params(PURGE_CURSOR),

@@ -67,6 +67,7 @@ export const QUEUE_THROTTLE_SERVICE = {
         `${queuePrefix(queue)}throttle ${id}.${delivery} ${formatExactMs(pause_ms)}${only_group ? ' --only-group' : ''}`,
     }),
     'queue.pause': command(217, {
+      audit: 'always',
       since: 4,
       ...WRITES_QUEUE,
       argument: params(GROUP_OR_QUEUE, PAUSE),

@@ -56,6 +56,7 @@ export const SCHEDULE_SERVICE = {
         `${basicCommand.explain(schedule, queue, 0)}${skips_overlap ? ' --overlap skip' : ''}${formatTimeFlag('start', start_at)}${formatTimeFlag('end', end_at)}`,
     }),
     'queue.unschedule': command(105, {
+      audit: 'always',
       since: 3,
       ...WRITES_QUEUE,
       argument: params(param('name', name, 'the name of the schedule')),

@@ -1,11 +1,12 @@
 /** Tests the audit log: which requests are logged, what a line contains, and its rate limits. */
+import { readFileSync } from 'node:fs';
 import { expect } from 'chai';
 import { FAULT_COMMANDS } from '../../../../node/faults/injection.js';
 import type { Requester } from '../../../../node/network/client.js';
 import { type AuditLine, AuditLog } from '../../../../node/requests/audit.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { ConcordError } from '../../../../protocol/errors.js';
-import { OPERATIONS, type OperationName } from '../../../../protocol/schema/operations.js';
+import { isRetired, OPERATIONS, type OperationName } from '../../../../protocol/schema/operations.js';
 import { hashSecret } from '../../../../protocol/secrets/secret.js';
 import { type Envelope, encodeEnvelope } from '../../../../protocol/wire/envelope.js';
 import type { WireMessage } from '../../../../protocol/wire/messages.js';
@@ -116,6 +117,39 @@ describe('the audit log', () => {
     );
     expect(audit.watchCommand(AUDITED_CLIENT, createEnvelope('session.close', [7]))).to.equal(AUDITED_CLIENT);
     expect(audit.watchCommand(AUDITED_CLIENT, createEnvelope('session.close', [8]))).not.to.equal(AUDITED_CLIENT);
+  });
+
+  it('audits the destructive operations that the manual lists', () => {
+    const [, table = ''] =
+      /\| Destructive action \| `action` \|\n(.*?)\n\n/s.exec(readFileSync('node/docs/security.md', 'utf8')) ?? [];
+    const listed = table.split('\n').flatMap((row) => row.split('|')[2]?.match(/[\w.]+/g) ?? []);
+    const declared = Object.entries(OPERATIONS).filter(
+      ([, operation]) => operation.audit !== undefined && operation.audit !== 'if forbidden' && !isRetired(operation),
+    );
+    expect(listed).to.have.members(declared.map(([name]) => name));
+  });
+
+  it('logs a paged action once, and also a page that fails or continues no logged action', () => {
+    const send = (lane: number, cursor: number, response: WireMessage = SUCCESS_RESPONSE, session = 7) =>
+      audit
+        .watchCommand(AUDITED_CLIENT, { ...createEnvelope('queue.empty', [cursor], 'jobs'), session, lane })
+        .respond(response);
+    send(1, 0);
+    send(2, 900);
+    send(3, 800);
+    send(4, 700, createFailure('TIMEOUT', false));
+    send(5, 0);
+    send(1, 900, SUCCESS_RESPONSE, 8);
+    expect(lines.map(({ request }) => request)).to.deep.equal(['c/7/1', 'c/7/4', 'c/7/5', 'c/8/1']);
+  });
+
+  it('logs a command that waits for a key with an unknown outcome', () => {
+    audit
+      .watchCommand(AUDITED_CLIENT, createEnvelope('bullmq.schedule', ['nightly', 'remove', []], 'jobs'))
+      .respond({ kind: 'pending', correlation: 1, group: 's0', term: 1, index: 1 });
+    expect(lines.map(({ detail, outcome }) => [detail, outcome])).to.deep.equal([
+      ['jobs: bullmq remove scheduler id=nightly', 'unknown'],
+    ]);
   });
 
   it('logs a retried command once', () => {

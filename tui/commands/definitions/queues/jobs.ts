@@ -87,10 +87,10 @@ export const JOB_COMMANDS = {
     supportsFence: true,
     effect: 'reads',
     returns:
-      '{queue, id, state, body, priority, group, deliveries, failures, until, reason, stack, failed, progress, result, resultError, created, started, finished, attributes, name, key}',
+      '{queue, id, state, body, priority, group, deliveries, failures, until, reason, stack, failed, progress, result, resultError, created, started, finished, attributes, name, key, running}',
     help: 'show, retry, promote, reschedule or cancel one job',
     details:
-      'Fails with NOT_FOUND if the job is unknown. An action returns only {queue, id, state}, with the new state, or the state that a cancelled job had. With --flow, it returns {queue, id, count}, with the number of jobs that it changed. Progress needs `queue <queue> set keep=1h`. Results and completed jobs need that setting, `keep-completed` or `keep-completed-for`.\n`name`, `key`: the name and key that the producer gave the job.\n`group`: the message group of the job.\n`until`: milliseconds until a delayed job is ready, or until the visibility timeout of a job in flight expires. A worker keeps a job for as long as its session lives, up to its time limit or else 12 hours.\n`reason`, `stack`, `failed`: the message, stack trace and time of the last error.\n`created`, `started`, `finished`: when the job was produced, was last delivered, and completed or became dead, as ISO 8601 times.\n`resultError`: why the result could not be stored.\n`attributes`: further data that only some jobs have, such as `headers`, `unique` (the unique key), `blockedBy` (the earlier job with that key), `parent` and `children` (in a flow), and the retry options of the job.',
+      'Fails with NOT_FOUND if the job is unknown. An action returns only {queue, id, state}, with the new state, or the state that a cancelled job had. With --flow, it returns {queue, id, count}, with the number of jobs that it changed. Progress needs `queue <queue> set keep=1h`. Results and completed jobs need that setting, `keep-completed` or `keep-completed-for`.\n`name`, `key`: the name and key that the producer gave the job.\n`group`: the message group of the job.\n`until`: milliseconds until a delayed job is ready, or until the visibility timeout of a job in flight expires. A worker keeps a job for as long as its session lives, up to its time limit or else 12 hours.\n`running`: milliseconds since the handler of a job in flight started; null while the job is only prefetched.\n`reason`, `stack`, `failed`: the message, stack trace and time of the last error.\n`created`, `started`, `finished`: when the job was produced, was last delivered, and completed or became dead, as ISO 8601 times.\n`resultError`: why the result could not be stored.\n`attributes`: further data that only some jobs have, such as `headers`, `unique` (the unique key), `blockedBy` (the earlier job with that key), `parent` and `children` (in a flow), and the retry options of the job.',
     examples: [
       'job jobs 17',
       'job jobs --key order-7',
@@ -245,6 +245,7 @@ export function toJobRow(queue: string, job: JobInfo) {
     attributes,
     name: job.name,
     key: job.key,
+    running: job.running_ms,
   };
 }
 
@@ -261,6 +262,6 @@ function formatJob(job: JobResult, omittedFields: readonly string[] = []): strin
 }
 
 function formatField(name: string, value: unknown): string {
-  if (name === 'until') return formatDuration(value as number);
+  if (name === 'until' || name === 'running') return formatDuration(value as number);
   return typeof value === 'string' && !VALUE_FIELDS.has(name) ? escapeHidden(value) : formatValue(value);
 }

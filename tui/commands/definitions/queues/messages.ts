@@ -272,6 +272,7 @@ export async function peekMessages(
     const identityOf = identityColumns(messages);
     const sizes = messages.map(({ body }) => parseReference(body)?.size);
     const sizeOf = sizeColumn('body', sizes, call);
+    const hasJobInFlight = messages.some((message) => message.state === 'taken');
     return messages.map((message, i) => {
       const { id, state, body, deliveries, failures, until_ms, reason } = message;
       const [job, value] = [bullMQJobs?.[i], sizes[i] === undefined ? decodePlainBody(body) : null];
@@ -282,6 +283,7 @@ export async function peekMessages(
         ...(withStacks && { stack: stacks[i] || null }),
         ...identityOf(message),
         ...sizeOf(i),
+        ...(hasJobInFlight && { running: message.running_ms ?? null }),
       };
     });
   }

@@ -338,7 +338,7 @@ export const QUEUE_COMMANDS = {
     effect: 'reads',
     returns: '[{id, state, body, deliveries, failures, until, reason}]',
     help: 'list the messages in a queue without consuming them',
-    details: `Messages are listed in delivery order, apart from the turns of partitions.\n\`name\`, \`key\`: added if a listed job has one.\n\`until\`: milliseconds until a delayed message is ready, or until the visibility timeout of a message in flight expires.\n\`deliveries\`, \`failures\`: how many times the message has been delivered, and how many times it has failed.\n\`reason\`: the last error of the message, or the reason given to \`reject\`.${sizeHelp('body')}`,
+    details: `Messages are listed in delivery order, apart from the turns of partitions.\n\`name\`, \`key\`: added if a listed job has one.\n\`until\`: milliseconds until a delayed message is ready, or until the visibility timeout of a message in flight expires.\n\`running\`: added if a listed message is in flight: milliseconds since its handler started, or null while it is only prefetched.\n\`deliveries\`, \`failures\`: how many times the message has been delivered, and how many times it has failed.\n\`reason\`: the last error of the message, or the reason given to \`reject\`.${sizeHelp('body')}`,
     examples: ['peek jobs', 'peek jobs 100', 'peek jobs delayed 5'],
     format: 'rows',
     run: ({ arguments: { queue, state, n }, flags }, call) =>

@@ -76,6 +76,7 @@ export const JOB = z.object({
   created_at: TIME,
   started_at: TIME,
   finished_at: TIME,
+  running_ms: z.int().nullable().describe('How long the current attempt of a job in flight has been running, or null.'),
 });
 export const JOB_COUNTS = z.object({
   ready: z.int(),
@@ -102,6 +103,7 @@ export function describeJob(job: JobInfo): z.infer<typeof JOB> {
     created_at: job.created_at?.toISOString() ?? null,
     started_at: job.started_at?.toISOString() ?? null,
     finished_at: job.finished_at?.toISOString() ?? null,
+    running_ms: job.running_ms,
   };
 }
 
