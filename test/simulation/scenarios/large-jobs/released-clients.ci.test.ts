@@ -42,7 +42,7 @@ describe('a client that cannot download chunked values', () => {
     expect(await codeOf(released.get(id, { fence: ORDER_FENCE }))).to.equal('TOO_BIG');
     expect(await blockedQueues()).to.eql([]);
     await cluster.advance(2 * BLOCKING_MS_MIN);
-    expect((await cluster.result(current.queue('jobs').why())).message).to.contain('0.8.0');
+    expect((await cluster.result(current.queue('jobs').why())).message).to.contain('do not support chunked values');
     expect(await blockedQueues()).to.eql(['queue jobs is blocked by the limit']);
     const [job] = await cluster.result(current.queue<Buffer>('jobs').consume());
     expect([job?.body.length, job?.deliveries, await blockedQueues()]).to.eql([1_100_000, 1, []]);

@@ -24,8 +24,6 @@ const TEMPORARY: readonly ErrorCode[] = [
 ];
 /** These errors end the delivery or the client, so that the worker has nothing left to decide. */
 const ENDING: readonly ErrorCode[] = ['STALE_RECEIPT', 'NOT_FOUND', 'CLOSED', 'CANCELLED'];
-/** A cluster that lacks the upload cannot store a large result. */
-const OVERSIZED: readonly ErrorCode[] = ['TOO_BIG', 'UNKNOWN_COMMAND'];
 const TESTED_CODES = (Object.keys(CODES) as ErrorCode[]).filter((code) => !ENDING.includes(code));
 
 describe('the result of a job', () => {
@@ -105,7 +103,7 @@ describe('the result of a job', () => {
       const runJob = await workers[kind]();
       for (const code of TESTED_CODES) {
         failTransfers(code, 1);
-        const expected = TEMPORARY.includes(code) ? 'completed in run 1' : OVERSIZED.includes(code) ? oversized : other;
+        const expected = TEMPORARY.includes(code) ? 'completed in run 1' : code === 'TOO_BIG' ? oversized : other;
         expect(await runJob(), code).to.equal(expected);
       }
     });

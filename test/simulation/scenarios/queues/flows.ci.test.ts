@@ -1,8 +1,6 @@
 /** Tests flows from the client library through simulated nodes. */
 import { expect } from 'chai';
-import { ClusterConnection } from '../../../../protocol/client/session/connection.js';
 import type { ChildJob, Cluster, FlowJob, Handler } from '../../../../protocol/client/types.js';
-import { ConcordError } from '../../../../protocol/errors.js';
 import type { SimulatedCluster } from '../../cluster/cluster.js';
 import { expectFailure, STEP_TIMEOUT_MS, startCluster } from '../scenario-helpers.js';
 
@@ -82,18 +80,6 @@ describe('flows in the client library', () => {
     await cluster.result(parents.consume({ wait_ms: 1000 }));
     expect((await cluster.result(parents.children(id))).map(({ value }) => value)).to.deep.equal([1]);
     expect(await cluster.result(worker.close())).to.include({ done: 1, failed: 1 });
-  });
-
-  it("sends a child's result if the worker has fallen back to `queue.consume`, as it can after a failover", async () => {
-    const { runAt } = ClusterConnection.prototype;
-    ClusterConnection.prototype.runAt = function (this: ClusterConnection, ...args: Parameters<typeof runAt>) {
-      return args[1] === 'queue.work' ? Promise.reject(new ConcordError('UNKNOWN_COMMAND')) : runAt.apply(this, args);
-    } as typeof runAt;
-    try {
-      expect((await childrenAfter(() => 'paid', [job('child')])).map(({ value }) => value)).to.deep.equal(['paid']);
-    } finally {
-      ClusterConnection.prototype.runAt = runAt;
-    }
   });
 
   it('reads results that need several responses', async () => {
