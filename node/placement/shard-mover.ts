@@ -1,7 +1,7 @@
 /**
  * Moves shards. Each shard's leader changes the shard's replicas to those on the cluster map, and reports when that is
- * done. A node that leads more than its share of shards transfers them, one at a time, to their preferred leaders.
- * An avoided node transfers all its leaderships.
+ * done. A node transfers a shard to its preferred leader, one at a time, if the node leads too many shards or that member
+ * leads too few. An avoided node transfers all its leaderships.
  */
 
 import { canServe, type MemberFacts, type MemberVerdict, verdictOf } from '../../protocol/schema/member-verdict.js';
@@ -48,6 +48,8 @@ export class ShardMover {
   readonly #mapRefreshTermByShard = new Map<GroupId, number>();
   /** Members that could not lead, and have not regained their share. Until then, they are the home of too few keys. */
   readonly #returningMembers = new Set<NodeId>();
+  /** The last placement epoch in which each shard had its preferred leader. An operator may have moved it since. */
+  readonly #preferredEpochByShard = new Map<GroupId, number>();
   readonly #outagesByMember = new Map<NodeId, { readonly count: number; readonly lastSeenAt: number }>();
   #isRefreshing = false;
   #nextCheckAt = Number.NEGATIVE_INFINITY;
@@ -73,7 +75,9 @@ export class ShardMover {
     for (const replica of this.#host.shards()) {
       const { raft } = replica;
       const placement = map.placement(raft.id);
-      if (!raft.isLeader || placement === undefined) continue;
+      if (placement === undefined) continue;
+      if (raft.leader === placement.leader) this.#preferredEpochByShard.set(raft.id, placement.epoch);
+      if (!raft.isLeader) continue;
       led.push({ replica, placement });
       if (placement.settled) continue;
       if (this.#mapRefreshTermByShard.get(raft.id) !== raft.term) {
@@ -137,16 +141,20 @@ export class ShardMover {
       return;
     }
     this.#handover.reset();
-    if (led.length <= share) return;
+    const hasSurplus = led.length > share;
+    // A member that leads nothing gets a shard even from a node without a surplus, which then gets one of its own.
+    const isOwed = (group: GroupId, leader: NodeId) =>
+      this.#preferredEpochByShard.get(group) !== map.placement(group)?.epoch &&
+      !this.#leadsShare(map, leader, hasSurplus ? share : Math.min(share, 1));
     const leadsTooMany = led.length > shardsPerLeaderMax(shards, eligibleCount);
     const transferable = led
       .filter(({ placement }) => placement.settled)
       .map(({ replica: { raft } }) => ({ raft, leader: preferredLeaders.get(raft.id) ?? '' }))
       .filter(
-        ({ leader }) =>
+        ({ raft, leader }) =>
           leader !== self &&
           (usable.includes(leader) || flapping.includes(leader)) &&
-          (leadsTooMany || this.#returningMembers.has(leader)),
+          (leadsTooMany || (hasSurplus && this.#returningMembers.has(leader)) || isOwed(raft.id, leader)),
       );
     if (transferable.length === 0) return;
     this.#nextCheckAt = Math.min(this.#nextCheckAt, now + TRANSFER_INTERVAL_MS);

@@ -20,6 +20,7 @@ describe("shard move on the shard's leader", () => {
     const raft = stub<Replica['raft']>({
       id: 's0',
       isLeader: true,
+      leader: 'n1',
       term: 1,
       commit: 9,
       log: stub({ last: 9 }),
