@@ -244,7 +244,8 @@ async function main(args: readonly string[]): Promise<void> {
       const { id, cluster, data, from } = config;
       const { restoreBackup, describeRestore } = await import('./startup/restore-backup.js');
       const advertisedAddress = config.advertise || config.listen;
-      const restored = await restoreBackup(env, { id, cluster, data, from, advertisedAddress });
+      const shards = options.isShardCountDefault ? undefined : config.shards;
+      const restored = await restoreBackup(env, { id, cluster, data, from, advertisedAddress, shards });
       if (restored === null) checkOrigin(config);
       else {
         recordOrigin(config);

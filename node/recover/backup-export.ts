@@ -19,11 +19,11 @@ import { ShardQueueService } from '../services/queues/queues.js';
 import { QueueExporter } from '../services/queues/restore/queue-exporter.js';
 import { fromCallbackNonNull } from '../startup/join.js';
 import { RESTORE_COUNTER_OFFSET } from '../startup/new-cluster.js';
+import { OfflineStateMachine } from '../startup/offline-machine.js';
 import type { RestoreResult } from '../startup/restore-backup.js';
 import type { GroupMachine } from '../state-machine/group-machine.js';
 import { type CheckpointMetadata, readCheckpointMetadata } from '../storage/checkpoint-metadata.js';
 import { ChunkReader } from './chunk-reader.js';
-import { OfflineStateMachine } from './offline-machine.js';
 import { restoreToScratch } from './trial-restore.js';
 
 interface LoadedGroup {

@@ -4,10 +4,10 @@ import type { LogPosition } from '../engine/service.js';
 import type { Environment } from '../environment/environment.js';
 import { forEachEntry } from '../raft/entry-batch.js';
 import { errorText, isConfinedToReplica } from '../replicas/stop.js';
+import { OfflineStateMachine } from '../startup/offline-machine.js';
 import { operationNameOf } from '../state-machine/explain.js';
 import type { GroupMachine } from '../state-machine/group-machine.js';
 import type { CheckpointMetadata } from '../storage/checkpoint-metadata.js';
-import { OfflineStateMachine } from './offline-machine.js';
 import type { SurvivingReplica } from './survivor.js';
 
 /** Entries of lower kinds belong to the consensus core, not to the state machine. */

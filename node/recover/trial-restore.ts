@@ -10,10 +10,10 @@ import type { StateStore } from '../environment/state-store.js';
 import { errorText } from '../replicas/stop.js';
 import { hashToString } from '../services/files/rows.js';
 import { fromCallbackNonNull } from '../startup/join.js';
+import { OfflineStateMachine } from '../startup/offline-machine.js';
 import { type RestoreResult, restoreBackup } from '../startup/restore-backup.js';
 import { type CheckpointMetadata, readCheckpointMetadata } from '../storage/checkpoint-metadata.js';
 import { ChunkReader } from './chunk-reader.js';
-import { OfflineStateMachine } from './offline-machine.js';
 
 export async function restoreToScratch(env: Environment, from: string, data: string): Promise<RestoreResult> {
   const result = await restoreBackup(env, { id: 'n1', cluster: 'trial', advertisedAddress: '127.0.0.1:1', data, from });

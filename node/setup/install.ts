@@ -46,7 +46,7 @@ export async function install({ config, settings, certificate }: SetupPlan, from
     // The service user must be able to traverse the parent directories. A recursive mkdir would never return in /proc.
     for (const path of [...record.directories].reverse()) mkdirSync(path, { mode: path === data ? 0o700 : 0o755 });
     for (const path of record.directories) syncDirectoryIfSupported(dirname(path));
-    if (from !== undefined) await restoreFromBackup(config, from);
+    if (from !== undefined) await restoreFromBackup(config, from, 'shards' in settings ? config.shards : undefined);
     else if (isFirst && stored === null) await createIdentity(config);
     if (record.createsUser) createServiceUser();
     const owner = requireUser(user);
@@ -77,9 +77,10 @@ async function createIdentity(config: NodeConfig): Promise<void> {
 async function restoreFromBackup(
   { id, cluster, advertise: advertisedAddress, data }: NodeConfig,
   backup: string,
+  shards: number | undefined,
 ): Promise<void> {
   const from = backup === '-' ? backup : resolve(backup);
-  const restored = await restoreBackup(createRealEnvironment(), { id, cluster, advertisedAddress, data, from });
+  const restored = await restoreBackup(createRealEnvironment(), { id, cluster, advertisedAddress, data, from, shards });
   if (restored !== null) process.stdout.write(`${describeRestore(restored)}\n`);
 }
 

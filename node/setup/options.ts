@@ -38,7 +38,10 @@ export function parseSetupOptions(args: readonly string[]): SetupOptions {
     .option('--data <directory>', `data directory, on a local disk (default: ${DEFAULT_DATA})`)
     .option('--cluster <name>', 'name of a new cluster (default: concord)')
     .option('--replicas <n>', 'replication factor of a new cluster (default: 3)')
-    .option('--shards <n>', 'number of shards of a new cluster, which cannot be changed later (default: 4)')
+    .option(
+      '--shards <n>',
+      "number of shards of a new cluster (default: 4); with --from, a multiple of the backup's (default: the same)",
+    )
     .option('--from <file>', 'restore a backup as a new cluster; - reads it from standard input')
     .option('--update-service', 'rewrite the systemd unit of a machine that is set up, and change nothing else');
   return parseCommand<SetupOptions>(command, args);

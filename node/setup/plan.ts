@@ -43,8 +43,6 @@ export interface SetupPlan {
 /** Plans the first node of a new cluster, with a self-signed certificate. @throws ConcordError */
 export async function planFirstNode(options: SetupOptions): Promise<SetupPlan> {
   const { cluster } = validateOptions(options);
-  if (options.from !== undefined && options.shards !== undefined)
-    throw usageError('a restored cluster keeps its number of shards: omit --shards');
   if (options.from !== undefined && options.replicas !== undefined)
     throw usageError(
       'a restored cluster keeps its replication factor: omit --replicas, and use `concord replicas N` later',

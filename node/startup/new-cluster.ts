@@ -7,6 +7,7 @@
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { LEASE_SESSION } from '../../protocol/schema/services/locks.js';
+import { shardGroupNames } from '../../protocol/schema/shards.js';
 import { keyPrefixOf } from '../engine/tables/checkpoint-view.js';
 import { ROWS_VERSION } from '../engine/tables/row-store.js';
 import { numberRow, type RowCodec } from '../engine/tables/stored-table.js';
@@ -29,6 +30,8 @@ export interface RestoredCluster {
   readonly node: string;
   readonly address: string;
   readonly incarnation: string;
+  /** The number of shards, if it differs from the backup's. */
+  readonly shards?: number | undefined;
   /** The lowest valid fencing token: the new checkpoint index of group `c`, which exceeds every old token. */
   readonly lowestToken: number;
 }
@@ -55,11 +58,15 @@ export function newCheckpointMetadata(
 /** Default rows that are written before the backup's rows, which can overwrite them. */
 export function* initialRows(
   group: string,
-  { node, address, incarnation, lowestToken }: RestoredCluster,
+  { node, address, incarnation, lowestToken, shards = 0 }: RestoredCluster,
 ): IterableIterator<EncodedRow> {
   if (group === COORDINATION_GROUP) {
     const member = { id: node, address, incarnation, state: 'member', since: RESTORE_COUNTER_OFFSET } as const;
     yield tableRow('cluster.members', stringKey.encode(node), encode(MEMBER_ROW.pack(member)));
+    for (const shard of shardGroupNames(shards)) {
+      const placement = { group: shard, replicas: [node], leader: '', epoch: 1, settled: true };
+      yield tableRow('cluster.shards', stringKey.encode(shard), encode(PLACEMENT_ROW.pack(placement)));
+    }
     yield tableRow('files.changes', stringKey.encode('last'), encode(RESTORE_COUNTER_OFFSET));
     return;
   }
@@ -88,6 +95,7 @@ export function createRowTransform(
     cluster: mapRowValue(stringKey, CLUSTER_INFO_ROW, (facts) => ({
       ...facts,
       cluster: cluster.cluster,
+      shards: cluster.shards ?? facts.shards,
       initialMembers: [node],
       changedIndex: index,
     })),

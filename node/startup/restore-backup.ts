@@ -15,6 +15,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { Scheduler } from '../../protocol/platform/env.js';
 import { allGroupNames, COORDINATION_GROUP } from '../../protocol/schema/routing.js';
+import { shardGroupName, shardGroupNames } from '../../protocol/schema/shards.js';
 import { listFileRoots } from '../checkpoints/backup-exporter.js';
 import { keyPrefixOf } from '../engine/tables/checkpoint-view.js';
 import { stringKey } from '../engine/tables/table-keys.js';
@@ -49,6 +50,7 @@ import {
   type RestoredCluster,
 } from './new-cluster.js';
 import { discardRestore, markRestoring, requireRestorable, unmarkRestoring } from './restore-marker.js';
+import { checkShardCount, ShardSplitter } from './split-shards.js';
 
 const TRANSACTION_BYTES = 4 << 20;
 const CONCURRENT_CHUNK_WRITES_MAX = 16;
@@ -64,6 +66,8 @@ export interface RestoreOptions {
   readonly data: string;
   /** The backup: a file, a pipe, or `-` for standard input. */
   readonly from: string;
+  /** The number of shards of the new cluster, a multiple of the backup's. Default: the backup's. */
+  readonly shards?: number | undefined;
 }
 
 export interface RestoreResult {
@@ -97,7 +101,8 @@ export function describeRestore({ users, missingShards, missingFiles }: RestoreR
 /**
  * Restores a backup into the data directory. Does nothing and returns null if the directory already has an identity, so
  * that a node can be restarted with the same arguments.
- * @throws ConcordError START_FAILED, or LOCAL_FILE if the backup is incomplete, which leaves the directory empty
+ * @throws ConcordError START_FAILED, BAD_CONFIG for the number of shards, or LOCAL_FILE if the backup is incomplete,
+ * which leaves the directory empty
  */
 export async function restoreBackup(env: Environment, options: RestoreOptions): Promise<RestoreResult | null> {
   const { files } = env;
@@ -107,11 +112,14 @@ export async function restoreBackup(env: Environment, options: RestoreOptions): 
   const source = new BackupSource(options.from, data);
   try {
     const summary = await verifyArchive(source);
+    const { shards: shardCount = summary.shards } = options;
+    checkShardCount(summary.shards, shardCount);
     await markRestoring(files, data);
-    const identity = bootstrapIdentity(env, options, summary.shards);
+    const identity = bootstrapIdentity(env, options, shardCount);
     const { cluster, node, incarnation } = identity;
     const lowestToken = summary.coordination.index + RESTORE_COUNTER_OFFSET;
-    const newCluster = { cluster, node, incarnation, address: options.advertisedAddress, lowestToken };
+    const shards = shardCount === summary.shards ? undefined : shardCount;
+    const newCluster = { cluster, node, incarnation, address: options.advertisedAddress, lowestToken, shards };
     const users: string[] = [];
     let contents: RestoredContents;
     try {
@@ -132,7 +140,10 @@ export async function restoreBackup(env: Environment, options: RestoreOptions): 
     }
     await fromCallback<void>((done) => writeIdentity(files, data, identity, done));
     const { missingFiles } = contents;
-    const { missingShards, date, tlsName } = summary;
+    const { date, tlsName } = summary;
+    const missingShards = shardGroupNames(shardCount).filter((_, shard) =>
+      summary.missingShards.includes(shardGroupName(shard % summary.shards)),
+    );
     return { users, missingShards, missingFiles, date, tlsName, bytes: source.bytes, sha256: source.sha256 };
   } finally {
     await source.close();
@@ -188,7 +199,7 @@ async function writeBackupContents(
   env: Environment,
   data: string,
   source: BackupSource,
-  { coordination, missingShards }: BackupSummary,
+  { coordination, missingShards, shards }: BackupSummary,
   cluster: RestoredCluster,
   users: string[],
 ): Promise<RestoredContents> {
@@ -244,6 +255,10 @@ async function writeBackupContents(
         users,
         emptyShardRows(cluster),
       ).end();
+    }
+    if (cluster.shards !== undefined) {
+      const splitter = new ShardSplitter(env, store, checkpoints, shards, cluster.shards);
+      for (let shard = 0; shard < shards; shard++) await splitter.split(shard);
     }
     const { space } = checkpoints.get(COORDINATION_GROUP) as CheckpointMetadata;
     return { checkpoints, missingFiles: await countMissingFiles(store, space, chunks) };

@@ -144,7 +144,7 @@ export const SETTINGS = {
     max: LIMITS.shards_max,
     part: 'new clusters',
     meaning:
-      'number of shards that queues and keys are divided into, fixed at bootstrap; more shards use more nodes, but each shard holds less; with over 4 initial members, the default is the next power of two, up to 32',
+      'number of shards that queues and keys are divided into; only a restore with `from` can raise it, to a multiple, and by default keeps it; more shards use more nodes, but each shard holds less; with over 4 initial members, the default is the next power of two, up to 32',
   },
   replicas: {
     kind: 'number',

@@ -9,6 +9,7 @@ import type { Tables } from '../../engine/tables/tables.js';
 import { CounterFloor, counterIndexOf } from '../messages/message-ids.js';
 import { NEW_RECORD } from '../messages/message-page.js';
 import { MessageStore } from '../messages/message-store.js';
+import { ID_OFFSET_MAX } from '../messages/page-index.js';
 import { EvictionOrder, toRankedKey } from './eviction-order.js';
 import { KEY_ROW, type KeyRow, type LastWrites, NO_WRITERS, VERSION_ROW } from './rows.js';
 
@@ -200,6 +201,27 @@ export class KeyStore {
       this.#deletedVersionByHash.put(counter, entry.version);
   }
 
+  /**
+   * Deletes the keys that have moved to another shard, and yields after each key. The other values go to new pages,
+   * because a page keeps the bytes of its removed values. No cache may hold a key.
+   */
+  *rewriteWithout(isMoved: (key: string) => boolean): Iterable<void> {
+    const last = this.#lastPosition();
+    const backlog = this.#values.find('');
+    if (backlog === undefined) return;
+    // No page can span this gap.
+    this.#positionCounter.put('last', last + ID_OFFSET_MAX);
+    for (let first = backlog.firstReady(); first !== undefined && first.id <= last; first = backlog.firstReady()) {
+      const key = keyOf(first.body);
+      const entry = this.#table.get(key) as KeyRow;
+      if (isMoved(key)) {
+        this.#removeValue(key, entry);
+        this.#table.delete(key);
+      } else this.#moveToEnd(key, entry);
+      yield;
+    }
+  }
+
   nextToExpire(): readonly [date: number, key: string] | undefined {
     const [key] = this.#expiring.first() ?? [];
     return key;
@@ -259,14 +281,21 @@ export class KeyStore {
       const first = backlog?.firstReady();
       if (backlog === undefined || first === undefined) return;
       if (this.#lastPosition() - first.id < Math.max(COMPACTION_SPAN_MIN, COMPACTION_SPAN_RATIO * backlog.size)) return;
-      const { body } = first;
-      const key = body.toString('utf8', 2, 2 + body.readUInt16BE());
+      const key = keyOf(first.body);
       const entry = this.#table.get(key);
       if (entry?.position !== first.id)
         throw new Error(`the cache value at position ${first.id} does not belong to its key`);
-      const position = this.#reappend(entry);
-      backlog.remove(first.id);
-      this.#table.put(key, { ...entry, position });
+      this.#moveToEnd(key, entry);
     }
   }
+
+  #moveToEnd(key: string, entry: KeyRow): void {
+    const position = this.#reappend(entry);
+    this.#values.find('')?.remove(entry.position);
+    this.#table.put(key, { ...entry, position });
+  }
+}
+
+function keyOf(body: Buffer): string {
+  return body.toString('utf8', 2, 2 + body.readUInt16BE());
 }

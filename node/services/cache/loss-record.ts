@@ -29,6 +29,15 @@ export class LossRecord {
     return this.#table.get(ROW_KEY);
   }
 
+  /** Removes the keys that have moved to another shard. */
+  forgetKeys(isMoved: (key: string) => boolean): void {
+    const { latest } = this;
+    if (latest === undefined) return;
+    const keys = latest.keys.filter((key) => !isMoved(key));
+    if (keys.length === 0) this.#table.delete(ROW_KEY);
+    else this.#table.put(ROW_KEY, { ...latest, count: latest.count - (latest.keys.length - keys.length), keys });
+  }
+
   /** One failure resets its keys over several log entries, so keys that follow each other closely form one loss. */
   add(key: string, { rulesVersion, wall = 0 }: Position): void {
     if (rulesVersion < RULES_V9) return;

@@ -187,6 +187,12 @@ describe('a backup with an unavailable shard', function () {
     expect(verified.out).to.match(/messages 1 .*missing_shards s1/);
     for (const { err } of [allowed, verified]) expect(err).to.include('restored empty: s1');
     expect(await lastBackupTime(client, await cluster.leader('c'))).to.equal(0);
+
+    const [data, from] = [`${cluster.directory}/split`, `${cluster.directory}/partial`];
+    mkdirSync(data);
+    const options = { id: 'm1', cluster: 'test', advertisedAddress: '127.0.0.1:1', data, from, shards: 4 };
+    const restored = await restoreBackup(createRealEnvironment(), options);
+    expect(restored?.missingShards).to.deep.equal(['s1', 's3']);
   });
 });
 

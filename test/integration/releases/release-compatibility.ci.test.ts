@@ -161,6 +161,10 @@ for (const { version, commit, testContents } of [
     testContents(released);
   });
 
+  describe(`the backup of release ${version} in twice as many shards`, () => {
+    testContents(useRestoredCluster(commit, 2));
+  });
+
   describe(`a backup that is recovered from a data directory of release ${version}`, () => {
     testContents(useRecoveredCluster(commit));
   });

@@ -82,4 +82,14 @@ export const BACKUP: Runbook = {
     'Restoring a backup': restore,
     'Recovering from a lost majority': recover,
   },
+  notRun: [
+    {
+      text: 'concord --connect concord backup old.backup\nconcord backup --verify old.backup',
+      reason: 'more-shards.full.test.ts runs it',
+    },
+    {
+      text: 'sudo concord-node setup --from old.backup --shards 16',
+      reason: 'more-shards.full.test.ts starts a node with these options, and "Restoring a backup" runs setup --from',
+    },
+  ],
 };

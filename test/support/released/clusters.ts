@@ -6,10 +6,12 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import type { Environment } from '../../../node/environment/environment.js';
 import { DEFAULT_RAFT_SETTINGS } from '../../../node/raft/types.js';
+import { BackupSource } from '../../../node/startup/backup-source.js';
 import type { BootOptions } from '../../../node/startup/boot.js';
 import { NodeRunner } from '../../../node/startup/node-runner.js';
 import { createRealEnvironment } from '../../../node/startup/real-environment.js';
 import { restoreBackup } from '../../../node/startup/restore-backup.js';
+import { decodeClusterRecord } from '../../../protocol/backup/backup-format.js';
 import { type Cluster, type ConnectOptions, connect } from '../../../protocol/client/index.js';
 import type { Network } from '../../../protocol/platform/env.js';
 import { findFreeAddresses } from '../../../tui/supervisor/ports.js';
@@ -48,13 +50,25 @@ export function useArchivedCluster(release: string, started = STARTED_MEMBERS): 
 }
 
 /** Registers hooks that run a single node, restored from a release's backup, for the enclosing suite. */
-export function useRestoredCluster(release: string): ReleasedCluster {
+export function useRestoredCluster(release: string, shardFactor = 1): ReleasedCluster {
   const [id, advertisedAddress] = ['n1', '127.0.0.1:7101'];
   return useReleasedCluster(new Map([[id, advertisedAddress]]), [id], async (directory, env) => {
     const data = join(directory, 'local', id);
     mkdirSync(data, { recursive: true });
-    await restoreBackup(env, { id, cluster: 'local', advertisedAddress, data, from: fixturePath(`${release}.backup`) });
+    const from = fixturePath(`${release}.backup`);
+    const shards = shardFactor * (await countShards(from));
+    await restoreBackup(env, { id, cluster: 'local', advertisedAddress, data, from, shards });
   });
+}
+
+async function countShards(backup: string): Promise<number> {
+  const source = new BackupSource(backup, tmpdir());
+  try {
+    for await (const record of source.records()) return decodeClusterRecord(record).shards;
+    throw new Error(`${backup} is empty`);
+  } finally {
+    await source.close();
+  }
 }
 
 /**

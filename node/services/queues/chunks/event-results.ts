@@ -45,9 +45,16 @@ export class EventResults {
     this.#values.countHolder(id, 1);
   }
 
-  /** Returns the size of the result, or 0 if it has another holder. */
+  *all(): Iterable<HoldKey> {
+    for (const [hold] of this.#holds.scan()) yield hold;
+  }
+
   releaseOldest(): number {
-    const [[time, id]] = this.#holds.first() as [HoldKey, number];
+    return this.release((this.#holds.first() as [HoldKey, number])[0]);
+  }
+
+  /** Returns the size of the result, or 0 if it has another holder. */
+  release([time, id]: HoldKey): number {
     this.#holds.delete([time, id]);
     const { holderCount, size } = this.#values.countHolder(id, -1);
     return holderCount === 0 ? size : 0;

@@ -15,7 +15,7 @@ import { numberKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import type { QueueLimits } from '../core/limits.js';
 import { ACCOUNTS, type Account, ChunkUsage } from './chunk-usage.js';
-import { ChunkedValues } from './chunked-values.js';
+import { ChunkedValues, type StoredValue } from './chunked-values.js';
 import { EventResults } from './event-results.js';
 import { RefusedJobs } from './refused-jobs.js';
 import { EVENT_LISTENERS, ValueLeases } from './value-leases.js';
@@ -142,6 +142,19 @@ export class JobChunks {
       this.moveBody(queue, id, 'completed');
       this.hold(queue, id, 'result', result, 'completed');
     } else this.releaseJob(queue, id);
+  }
+
+  /** Releases the results that are held for the event listeners of queues that have moved. Yields after each hold. */
+  *releaseForListeners(isMoved: (queue: string) => boolean): Iterable<void> {
+    const hasMoved = (id: string) => isMoved((this.values.get(id) as StoredValue).queue);
+    for (const lease of this.leases.allOf(EVENT_LISTENERS)) {
+      if (hasMoved(lease[1])) this.leases.end(lease);
+      yield;
+    }
+    for (const hold of this.eventResults.all()) {
+      if (hasMoved(hold[1])) this.eventResults.release(hold);
+      yield;
+    }
   }
 
   /** Returns undefined unless `bytes` is a reference to a value of the queue. */

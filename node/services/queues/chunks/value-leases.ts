@@ -47,6 +47,10 @@ export class ValueLeases {
     return row?.[0];
   }
 
+  *allOf(session: number): Iterable<Lease> {
+    for (const [lease] of this.#expiries.scan([session, ''], [session + 1, ''])) yield lease;
+  }
+
   /** Begins or renews a lease on an existing value. */
   grant(lease: Lease, expiry: number): void {
     if (!this.has(lease)) this.#count(lease, 1);

@@ -134,6 +134,16 @@ export class DedupWindow implements JobFeature {
     this.#ids.prefetch(1);
   }
 
+  queueNames(): Iterable<string> {
+    return this.#hashIndexByQueue.keys();
+  }
+
+  /** Removes all deduplication IDs of a queue at once, which is too much work for a log entry. */
+  clear(queue: string): void {
+    this.invalidateUpTo(queue, Number.MAX_SAFE_INTEGER);
+    this.#removeExpiredFrom(queue, 0, Number.POSITIVE_INFINITY);
+  }
+
   /** Invalidates all deduplication IDs of a queue, up to the message `lastId`. */
   invalidateUpTo(queue: string, lastId: number): void {
     if (this.#hashIndexByQueue.has(queue)) this.#invalidatedUpToByQueue.put(queue, lastId);

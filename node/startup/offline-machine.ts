@@ -11,11 +11,11 @@ import { rowsAfter, type StateStore } from '../environment/state-store.js';
 import { type GroupRowSource, GroupRows } from '../groups/group-rows.js';
 import { VALUES_TABLE, ValueStore } from '../services/cache/key-store.js';
 import { MESSAGES_TABLE, MessageStore } from '../services/messages/message-store.js';
-import { failIfDiskFull } from '../startup/disk-full.js';
-import { fromCallback } from '../startup/join.js';
 import { createCoordinationMachine, createShardMachine } from '../state-machine/create-machines.js';
 import type { GroupMachine } from '../state-machine/group-machine.js';
 import type { CheckpointMetadata } from '../storage/checkpoint-metadata.js';
+import { failIfDiskFull } from './disk-full.js';
+import { fromCallback } from './join.js';
 
 /** The size limit of each cache: rows of paged tables, message bodies, and values of keys. */
 const BYTES_PER_CACHE_MAX = 8 << 20;
@@ -26,7 +26,7 @@ export class OfflineStateMachine {
   readonly #scheduler: Scheduler;
   readonly #store: StateStore;
   readonly #space: number;
-  readonly #tables: Tables;
+  readonly tables: Tables;
   readonly #bodyCaches: readonly MessageStore[] = [];
 
   private constructor(scheduler: Scheduler, store: StateStore, group: string, space: number, shardCount: number) {
@@ -34,8 +34,8 @@ export class OfflineStateMachine {
     this.#store = store;
     this.#space = space;
     if (group === COORDINATION_GROUP) {
-      this.#tables = new Tables();
-      this.machine = createCoordinationMachine(this.#tables).machine;
+      this.tables = new Tables();
+      this.machine = createCoordinationMachine(this.tables).machine;
       return;
     }
     const reads: GroupRowSource = {
@@ -48,8 +48,8 @@ export class OfflineStateMachine {
     const messages = new MessageStore((key) => messageRows.get(key));
     const values = new ValueStore((key) => valueRows.get(key));
     this.#bodyCaches = [messages, values];
-    this.#tables = new Tables(undefined, rowsOf);
-    this.machine = createShardMachine(group, this.#tables, {}, messages, values, undefined, shardCount);
+    this.tables = new Tables(undefined, rowsOf);
+    this.machine = createShardMachine(group, this.tables, {}, messages, values, undefined, shardCount);
   }
 
   /** Loads a checkpoint like a starting node. Index 0 means that there is none. @throws BadRow, StorageError */
@@ -71,7 +71,7 @@ export class OfflineStateMachine {
   decodeRows(): void {
     for (const { key, value } of rowsAfter(this.#store, this.#space, Buffer.alloc(0))) {
       const nameEnd = key.indexOf(0);
-      const { codec } = this.#tables.lookUp(key.toString('utf8', 0, nameEnd));
+      const { codec } = this.tables.lookUp(key.toString('utf8', 0, nameEnd));
       // The empty key holds the table's row count.
       if (nameEnd < key.length - 1) codec?.row.unpack(decode(value), codec.key.decode(key.subarray(nameEnd + 1)));
     }
