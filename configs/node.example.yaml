@@ -47,7 +47,7 @@ ca: /etc/concord/ca.pem
 #connections: 32768
 
 # --- New clusters ---
-# Number of shards that queues and keys are divided into, fixed at bootstrap; more shards use more nodes, but each shard holds less; with over 4 initial members, the default is the next power of two, up to 32. Range: 1 to 64.
+# Number of shards that queues and keys are divided into; only a restore with `from` can raise it, to a multiple, and by default keeps it; more shards use more nodes, but each shard holds less; with over 4 initial members, the default is the next power of two, up to 32. Range: 1 to 64.
 #shards: 4
 # Initial replication factor: 3 tolerates one node failure, 5 tolerates two; change it later with `concord replicas`. Range: 1 to 9.
 #replicas: 3
