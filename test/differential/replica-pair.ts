@@ -176,8 +176,19 @@ export class ReplicaPair {
 
   /** Returns an independent pair that has the rows which `isKept` accepts, and by default has the default limits. */
   copy(isKept = (_key: Buffer) => true, limits: MachineLimits = {}): ReplicaPair {
+    return this.withRows(
+      this.rows().filter(([key]) => isKept(key)),
+      limits,
+    );
+  }
+
+  rows(): Row[] {
+    return this.#replayedReplica.rows();
+  }
+
+  /** Returns an independent pair that has other rows, and continues at the log position of this pair. */
+  withRows(rows: readonly Row[], limits: MachineLimits = {}): ReplicaPair {
     const copy = new ReplicaPair(this.group, limits);
-    const rows = this.#replayedReplica.rows().filter(([key]) => isKept(key));
     [copy.index, copy.time, copy.rulesVersion] = [this.index, this.time, this.rulesVersion];
     copy.#replayedReplica = new TestReplica(this.group, limits, rows, this.machine.time);
     copy.#rebuiltReplica = new TestReplica(this.group, limits, rows, this.machine.time);
