@@ -64,6 +64,7 @@ export function parseCacheAdminRequest<R>(
       // Under steady writes, some cache line is always modified.
       if (flush === true) isFlushed = controller.watchFlush();
       if (flush !== undefined) controller.flush(key, now_ms);
+      if (argument['evict_absent'] === true) controller.evictAbsent(now_ms);
       if (newPolicy !== undefined) controller.setPolicy(newPolicy);
       if (newCapacity !== undefined) controller.resize(newCapacity, now_ms);
     },

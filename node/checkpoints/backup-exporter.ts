@@ -10,6 +10,7 @@ import type { GroupId } from '../raft/types.js';
 import type { Replica } from '../replicas/replica.js';
 import { isConfinedToReplica } from '../replicas/stop.js';
 import { FILE_ROW, hashToBuffer } from '../services/files/rows.js';
+import { withoutRemovedBodies } from '../services/messages/removed-bodies.js';
 import { SnapshotChunker } from '../snapshots/chunks.js';
 import type { NodeEvent } from '../stats/node-event.js';
 import { encodeCheckpointMetadata } from '../storage/checkpoint-metadata.js';
@@ -92,7 +93,7 @@ export class BackupExporter {
       const snapshot = this.#host.longReaders.open({ task: 'backup', group, space: metadata.space, onAborted });
       this.#exports.set(id, {
         group,
-        chunks: new SnapshotChunker(snapshot.read(null)),
+        chunks: new SnapshotChunker(withoutRemovedBodies(snapshot.read(null))),
         fileReader: snapshot.read(FILES_PREFIX),
         lastRequestAt: this.#host.now(),
         partsSent: 0,

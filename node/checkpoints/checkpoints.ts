@@ -546,6 +546,7 @@ export class Checkpoints {
   }
 
   #isLogTooLong(bytes: number): boolean {
+    if (this.#log.hasRetiredSegments) return true;
     const { canRetain, budgetBytes } = this.#host.reserve.logLimits;
     return !canRetain || bytes > budgetBytes * RETAINED_LOG_FRACTION || this.entryBatchCount > ENTRY_BATCHES_MAX;
   }

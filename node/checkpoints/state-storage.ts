@@ -96,6 +96,8 @@ export class StateStorage {
   /** The bytes that the log and incoming snapshots had written when they were last reported to the reserve. */
   #reportedBytes = 0;
   readonly #restoringReplicas = new Set<Replica>();
+  /** The shards whose rows `tryDiscardFormerShards` is deleting. */
+  readonly #discardingGroups = new Set<GroupId>();
   #repair: NodeRepair | null = null;
   /** For each member under repair, the monotonic times of its first and its latest query for terms. */
   readonly #repairQueryTimesByMember = new Map<NodeId, { readonly since: number; at: number }>();
@@ -274,7 +276,8 @@ export class StateStorage {
   /** True while the replica needs, receives or loads a snapshot. */
   isInstalling(group: GroupId): boolean {
     const replica = this.#groups.replica(group);
-    if (replica?.stopped != null) return replica.stopped.cause === 'discarded';
+    if (replica?.stopped != null)
+      return replica.stopped.cause === 'discarded' && this.#groups.isCurrentReplica(replica);
     const isLoadingSnapshot = replica?.suspended === true && !this.#loader.isPending(replica);
     return isLoadingSnapshot || this.snapshotReceiver.progressOf(group) !== undefined;
   }
@@ -307,6 +310,26 @@ export class StateStorage {
     this.#groups.discardState(replica);
     if (metadata === undefined) replica.resume(0);
     else this.#restore(replica, metadata, () => {});
+  }
+
+  /**
+   * Begins to delete the state of the shards that have moved to other nodes, and returns those whose state still
+   * exists. If such a shard returns, its leader sends a snapshot.
+   */
+  tryDiscardFormerShards(): GroupId[] {
+    const remaining = new Set(this.#discardingGroups);
+    for (const replica of this.#groups.shards()) {
+      const { raft, applied } = replica;
+      if (this.#groups.isCurrentReplica(replica) || applied === 0 || replica.stopped?.cause === 'discarded') continue;
+      remaining.add(raft.id);
+      const isReady = replica.stopped === null && !replica.suspended && this.isIdle(replica) && !raft.isLeader;
+      if (!this.#groups.hasLeft(replica) || !isReady || raft.durableTerm < raft.term || this.store.isDiskFull) continue;
+      this.#host.event('obsolete state discarded', { group: raft.id, index: applied });
+      this.#discardingGroups.add(raft.id);
+      this.checkpoints.discard(replica, () => this.#discardingGroups.delete(raft.id));
+      this.#stopWithoutState(replica, applied);
+    }
+    return [...remaining];
   }
 
   /** Handles the parts of the Raft output that concern snapshots and repair. */

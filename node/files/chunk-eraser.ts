@@ -129,6 +129,8 @@ export class ChunkEraser {
       this.#keptSince = Number.POSITIVE_INFINITY;
       this.#runPass(next, pace, (problem) => {
         this.#nextSuspects = null;
+        this.#problem = problem;
+        if (!this.#needsPass) this.#suspects.clear();
         done(problem);
         for (const pass of this.#waitingPasses.splice(0)) pass();
       });
@@ -199,9 +201,7 @@ export class ChunkEraser {
         return true;
       };
       const finish: ProblemCallback = (problem) => {
-        this.#problem = problem;
         this.#pendingSince = problem === null ? this.#keptSince : oldest;
-        if (!this.#needsPass) this.#suspects.clear();
         done(problem);
       };
       if (this.pending_ms > 0) this.#pendingSince = oldest;

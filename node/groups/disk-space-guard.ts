@@ -135,6 +135,8 @@ export class DiskSpaceGuard {
   #awaitsSnapshot({ group, commit, previousIndex, runs: batches }: MessageOf<'append'>): boolean {
     const replica = this.#groups.replica(group);
     if (replica?.stopped?.cause !== 'discarded' || batches.length === 0) return false;
+    // A former member needs the entry that adds it again, because only a member requests a snapshot.
+    if (!replica.raft.isMember) return false;
     const { last } = replica.raft.log;
     // An append after a gap is rejected, which shows the leader where the log ends.
     return previousIndex <= last && commit > last;

@@ -48,7 +48,7 @@ export class GroupCommit {
       if (write.start !== null) starts.push({ group: group.id, ...write.start });
       entryBatches.push(...write.batches);
     }
-    if (writes.length === 0) return;
+    if (writes.length === 0 && !this.#log.isSealDue) return;
     this.#isWriting = true;
     this.batchBytes.record(entryBatches.reduce((sum, { size }) => sum + size, 0));
     const onDurable = (locations: readonly LogLocation[]) => {

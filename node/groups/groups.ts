@@ -201,6 +201,16 @@ export class Groups {
     return this.clusterMap.placement(raft.id)?.replicas.includes(this.multiRaft.self) ?? true;
   }
 
+  /** True if the shard has completely moved to other nodes. A replica that was down meanwhile may never learn that. */
+  hasLeft({ raft }: Replica): boolean {
+    const placement = this.clusterMap.placement(raft.id);
+    return placement?.settled === true && !placement.replicas.includes(this.multiRaft.self);
+  }
+
+  isCurrentReplica(replica: Replica): boolean {
+    return this.isMemberOf(replica) && !this.hasLeft(replica);
+  }
+
   /** True if these nodes form a majority in every Raft group, according to this node's state. */
   isQuorum(nodes: ReadonlySet<NodeId>): boolean {
     const isIncluded = (id: NodeId) => nodes.has(id);

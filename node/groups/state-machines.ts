@@ -4,9 +4,9 @@ import { keyPrefixOf } from '../engine/tables/checkpoint-view.js';
 import { ReadBudget } from '../engine/tables/read-cache.js';
 import { Tables } from '../engine/tables/tables.js';
 import type { GroupId } from '../raft/types.js';
-import { VALUES_TABLE, ValueStore } from '../services/cache/key-store.js';
+import { ValueStore } from '../services/cache/key-store.js';
 import type { VersionRow } from '../services/files/rows.js';
-import { MESSAGES_TABLE, MessageStore } from '../services/messages/message-store.js';
+import { MESSAGES_TABLE, MessageStore, VALUES_TABLE } from '../services/messages/message-store.js';
 import type { UserChange } from '../services/users/users.js';
 import {
   type CoordinationMachine,

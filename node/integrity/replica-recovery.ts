@@ -211,8 +211,11 @@ export class ReplicaRecovery {
     }
     if (now < recovery.nextPollAt) return;
     recovery.nextPollAt = now + PEER_POLL_INTERVAL_MS;
-    if (!groups.isMemberOf(replica)) return;
-    for (const peer of otherMembers(replica, self)) this.#host.send(peer, { kind: 'replica_stopped', group });
+    if (!groups.isCurrentReplica(replica)) return;
+    // If the shard has returned to this node, the replica's configuration can be too old to have the leader.
+    const peers = new Set([...otherMembers(replica, self), replica.raft.leader]);
+    for (const peer of peers)
+      if (peer !== '' && peer !== self) this.#host.send(peer, { kind: 'replica_stopped', group });
     this.#transferLeadership(recovery);
     if (now < recovery.nextRebuildAt) return;
     if (stop.cause === 'discarded') this.#requestLeaderSnapshot(recovery, now);

@@ -10,6 +10,7 @@ import { type AsyncStep, fileError, runInSeries } from '../environment/callbacks
 import type { Callback, File, FileSystem } from '../environment/environment.js';
 import { SnapshotChunker } from '../snapshots/chunks.js';
 import { type CheckpointMetadata, encodeCheckpointMetadata } from '../storage/checkpoint-metadata.js';
+import { REPLACED_DIRECTORY } from '../storage/node-files.js';
 
 /** Copies a checkpoint to a file, and passes the file's path to `done`. */
 export type StateCopier = (group: string, metadata: CheckpointMetadata, done: Callback<string>) => void;
@@ -19,7 +20,7 @@ export function createStateCopier(
   { longReaders, reserve }: Pick<StateStorage, 'longReaders' | 'reserve'>,
   dataDirectory: string,
 ): StateCopier {
-  const directory = `${dataDirectory}/replaced`;
+  const directory = `${dataDirectory}/${REPLACED_DIRECTORY}`;
   return (group, metadata, done) => {
     let isAborted = false;
     const onAborted = () => {

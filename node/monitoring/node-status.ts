@@ -343,16 +343,10 @@ export function describeGroups([first, ...others]: readonly string[]): string {
 }
 
 /** Returns the replicas on which the node's readiness depends. */
-export function activeReplicas({ options, groups }: Pick<StatusSources, 'options' | 'groups'>): Replica[] {
-  // A replica that was removed while its node was down never learns of its removal if the log has since been compacted.
-  const hasLeft = ({ raft }: Replica) => {
-    const placement = groups.clusterMap.placement(raft.id);
-    return placement?.settled === true && !placement.replicas.includes(options.id);
-  };
+export function activeReplicas({ groups }: Pick<StatusSources, 'groups'>): Replica[] {
   // Ignore software faults, because a node that is not ready gets no clients, even if its other Raft groups work.
   return [...groups.replicas()].filter(
-    (replica) =>
-      groups.isMemberOf(replica) && !hasLeft(replica) && (replica.stopped?.cause ?? 'discarded') === 'discarded',
+    (replica) => groups.isCurrentReplica(replica) && (replica.stopped?.cause ?? 'discarded') === 'discarded',
   );
 }
 

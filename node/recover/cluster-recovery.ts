@@ -15,6 +15,7 @@ import { errorText, isConfinedToReplica } from '../replicas/stop.js';
 import { ClusterMap } from '../services/cluster/cluster-map.js';
 import type { Placement } from '../services/cluster/placements.js';
 import { hashToString } from '../services/files/rows.js';
+import { withoutRemovedBodies } from '../services/messages/removed-bodies.js';
 import { SnapshotChunker } from '../snapshots/chunks.js';
 import { type CheckpointMetadata, encodeCheckpointMetadata } from '../storage/checkpoint-metadata.js';
 import { ChunkReader } from './chunk-reader.js';
@@ -104,7 +105,7 @@ export class ClusterRecovery {
     for (const shard of this.missingShards) yield writer.addMissingShard(shard);
     for (const { group, survivor, metadata } of [...shards, coordination]) {
       yield writer.add(RECORD_KIND.group, encode([group, encodeCheckpointMetadata(metadata)]));
-      const chunks = new SnapshotChunker(survivor.scratchStore.read(metadata.space, null));
+      const chunks = new SnapshotChunker(withoutRemovedBodies(survivor.scratchStore.read(metadata.space, null)));
       try {
         for (let rows = chunks.next(); rows !== null; rows = chunks.next()) yield writer.add(RECORD_KIND.rows, rows);
       } finally {

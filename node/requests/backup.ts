@@ -2,12 +2,17 @@
 import type { ProbeResponse } from '../../protocol/backup/backup-requests.js';
 import { bytes, orNull, text, u53 } from '../../protocol/encoding/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
+import type { Scheduler } from '../../protocol/platform/env.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { HASH_BYTES } from '../../protocol/schema/services/files.js';
 import type { BackupExporter } from '../checkpoints/backup-exporter.js';
 import type { NodeFiles } from '../files/node-files.js';
 import type { Replica } from '../replicas/replica.js';
 import { type AdminResponder, type ReplicaSource, requireLeader } from './admin.js';
+import { pollUntil } from './poll-until.js';
+
+/** The part of a request's timeout for which an export waits until the rows of deleted data are gone. */
+const DELETION_WAIT_FRACTION = 1 / 4;
 
 interface BackupHost extends ReplicaSource {
   readonly files: NodeFiles;
@@ -19,8 +24,10 @@ const hashField = bytes(HASH_BYTES);
 export class BackupHandler {
   readonly #backups: BackupExporter;
   readonly #host: BackupHost;
+  readonly #scheduler: Scheduler;
 
-  constructor(backups: BackupExporter, host: BackupHost) {
+  constructor(backups: BackupExporter, host: BackupHost, scheduler: Scheduler) {
+    this.#scheduler = scheduler;
     this.#backups = backups;
     this.#host = host;
   }
@@ -55,13 +62,22 @@ export class BackupHandler {
   }
 
   #begin(group: string, deadline: number, done: AdminResponder): void {
-    confirmReadIndex(requireLeader(this.#host, group), deadline, (confirmError, index) => {
-      if (confirmError !== null) return done(confirmError, null);
-      const onBegun = group === COORDINATION_GROUP ? this.#host.files.backupPins.open() : null;
-      this.#backups.begin(group, index, deadline, (error, id, head) => {
-        onBegun?.(error === null ? id : null);
-        done(error, { reading: id, head });
-      });
+    const replica = requireLeader(this.#host, group);
+    confirmReadIndex(replica, deadline, (error, index) => {
+      if (error !== null) return done(error, null);
+      const now = this.#scheduler.now();
+      const isSettled = () => replica.suspended || replica.stopped !== null || !replica.machine.hasDueWork;
+      pollUntil(this.#scheduler, now + (deadline - now) * DELETION_WAIT_FRACTION, isSettled, () =>
+        this.#export(group, Math.max(index, replica.applied), deadline, done),
+      );
+    });
+  }
+
+  #export(group: string, index: number, deadline: number, done: AdminResponder): void {
+    const onBegun = group === COORDINATION_GROUP ? this.#host.files.backupPins.open() : null;
+    this.#backups.begin(group, index, deadline, (error, id, head) => {
+      onBegun?.(error === null ? id : null);
+      done(error, { reading: id, head });
     });
   }
 }

@@ -1,15 +1,17 @@
 /**
- * Runs the admin request `compact`, which returns this node's unused disk space to the file system. A compaction can
- * take longer than any request, so clients poll its state.
+ * Runs the admin request `compact`, which returns this node's unused disk space to the file system. With a purge, it
+ * also erases the bytes of all deleted data. A compaction can take longer than any request, so clients poll its state.
  */
 import { ConcordError } from '../../protocol/errors.js';
 import type { Scheduler } from '../../protocol/platform/env.js';
 import type { CompactionState, StoredSizes } from '../../protocol/schema/compaction.js';
 import type { Checkpoints } from '../checkpoints/checkpoints.js';
-import { type FileError, isOutOfSpace, runInParallel } from '../environment/callbacks.js';
+import { type Callback, type FileError, isOutOfSpace, runInParallel } from '../environment/callbacks.js';
 import type { StateStore } from '../environment/state-store.js';
 import type { Replica } from '../replicas/replica.js';
 import type { NodeEvent } from '../stats/node-event.js';
+import type { WriteAheadLog } from '../storage/write-ahead-log.js';
+import { POLL_INTERVAL_MS, pollUntil } from './poll-until.js';
 
 /** Maximum wait for a Raft group's leader to confirm that this node has applied all earlier commands. */
 const READ_INDEX_WAIT_MS_MAX = 1000;
@@ -22,12 +24,20 @@ export interface CompactorHost {
   readonly scheduler: Pick<Scheduler, 'now' | 'after'>;
   readonly store: Pick<StateStore, 'compact' | 'usage' | 'isDiskFull'>;
   readonly checkpoints: Pick<Checkpoints, 'request' | 'indexOf'>;
+  readonly log: Pick<WriteAheadLog, 'retireSegments' | 'hasRetiredSegments' | 'findSegmentPin'>;
   /** The setting `cache_flush_ms`. */
   readonly cacheFlush_ms: number;
   replicas(): Iterable<Replica>;
+  /** False if this node is not a member of the replica's Raft group. */
+  isCurrent(replica: Replica): boolean;
+  /** Begins to delete the state of the shards that have moved away. Returns those whose state still exists. */
+  tryDiscardFormerShards(): string[];
+  wake(): void;
   chunkBytes(): number;
   /** Permanently deletes removed files and this node's unreferenced chunks. `done` receives null or why it failed. */
   purgeFiles(done: (problem: string | null) => void): void;
+  /** Deletes the copies of rebuilt replicas. `done` receives the paths of the quarantined directories. */
+  deleteLeftoverState(done: Callback<string[]>): void;
   event(event: NodeEvent, fields: Readonly<Record<string, unknown>>): void;
   /** Stops the node, which then repairs its corrupt data. */
   fatal(error: Error): void;
@@ -37,6 +47,8 @@ export class Compactor {
   readonly #host: CompactorHost;
   #state: CompactionState | null = null;
   #isPurging = false;
+  /** True if a purge was requested during the running one, which may have passed data that was deleted since. */
+  #mustRepeat = false;
   /** The steps of the running compaction that have failed. The later steps still run, because they also free space. */
   #problems: string[] = [];
 
@@ -54,50 +66,114 @@ export class Compactor {
     if (this.#state !== null && this.#state.step !== 'done') {
       if (purge && !this.#isPurging)
         throw new ConcordError('RETRY', 'this node is running a compaction without a purge: retry when it has ended');
-      return;
-    }
+      this.#mustRepeat ||= purge;
+    } else this.#run(purge, this.#measure());
+  }
+
+  #run(purge: boolean, before: StoredSizes): void {
     this.#isPurging = purge;
+    this.#mustRepeat = false;
     this.#problems = [];
-    this.#state = { step: 'purging', progress: 0, before: this.#measure(), after: null, error: null };
+    this.#state = { step: 'purging', progress: 0, before, after: null, error: null, erases: purge };
     if (!purge) this.#compactStore();
     else
       this.#host.purgeFiles((problem) => {
-        if (problem !== null) this.#problems.push(`the space of removed files was not freed, because ${problem}`);
+        // After a purge of files, this node's view of the shard placement is current.
+        if (problem === null) return this.#discardFormerShards(() => this.#compactStore());
+        this.#problems.push(`the space of removed files was not freed, because ${problem}`);
         this.#compactStore();
       });
+  }
+
+  /** No deletion reaches the replica of a shard that has moved to other nodes. */
+  #discardFormerShards(done: () => void): void {
+    const { scheduler } = this.#host;
+    let remaining: string[] = [];
+    const isDiscarded = () => {
+      remaining = this.#host.tryDiscardFormerShards();
+      return remaining.length === 0;
+    };
+    pollUntil(scheduler, scheduler.now() + CHECKPOINT_WAIT_MS_MAX, isDiscarded, (isMet) => {
+      if (!isMet)
+        this.#problems.push(
+          `the former replicas of ${remaining.join(', ')} were not erased, because the shards are moving or the disk is full: check \`health\`, then retry`,
+        );
+      done();
+    });
   }
 
   #compactStore(): void {
     this.#update({ step: 'checkpointing' });
     // A key's deletion is acknowledged before any node's cache has flushed it to the log.
     this.#host.scheduler.after(this.#host.cacheFlush_ms + FLUSH_COMMIT_MS, () =>
-      this.#writeCheckpoints(() => this.#copyStore()),
+      this.#writeCheckpoints((isComplete) => this.#copyStore(isComplete)),
     );
   }
 
-  #copyStore(): void {
+  #copyStore(hasAllCheckpoints: boolean): void {
     this.#update({ step: 'copying' });
     this.#host.store.compact(
       (progress) => this.#update({ progress }),
       (error) => {
         if (error !== null) this.#problems.push(describeFailure(error));
-        this.#finish();
+        // The log comes last, because its next segment may need the space that the copy has freed.
+        if (this.#isPurging && hasAllCheckpoints && error === null) this.#releaseLog(() => this.#deleteLeftoverState());
+        else this.#finish();
         if (error?.code === 'ROT') this.#host.fatal(error);
       },
     );
   }
 
+  /** Deletes every segment that holds an entry which is applied now. A member that is catching up delays that. */
+  #releaseLog(done: () => void): void {
+    const { scheduler, log } = this.#host;
+    this.#update({ step: 'releasing the log' });
+    const deadline = scheduler.now() + CHECKPOINT_WAIT_MS_MAX;
+    const finish = (isReleased: boolean) => {
+      if (!isReleased) this.#problems.push(describeRetainedLog(log.findSegmentPin()?.group));
+      done();
+    };
+    // A replica can apply a committed entry before its own disk has it, and would then write it to a later segment.
+    const applied = this.#currentReplicas().map(({ raft, applied: index }) => ({ raft, index }));
+    const isDurable = () => applied.every(({ raft, index }) => raft.log.durable >= index);
+    const isReleased = () => {
+      this.#host.wake();
+      return !log.hasRetiredSegments;
+    };
+    pollUntil(scheduler, deadline, isDurable, (isMet) => {
+      if (!isMet) return finish(false);
+      log.retireSegments();
+      pollUntil(scheduler, deadline, isReleased, finish);
+    });
+  }
+
+  #deleteLeftoverState(): void {
+    this.#host.deleteLeftoverState((error, quarantined) => {
+      if (error !== null)
+        this.#problems.push(`the copies of rebuilt replicas were not deleted (${error.message}): delete them yourself`);
+      if (quarantined.length > 0)
+        this.#problems.push(
+          `deleted data can remain in the quarantined ${quarantined.join(', ')}: if \`health\` passes, delete that, then retry`,
+        );
+      this.#finish();
+    });
+  }
+
+  #currentReplicas(): Replica[] {
+    return [...this.#host.replicas()].filter((replica) => this.#host.isCurrent(replica));
+  }
+
   /** Deleted data leaves the state store only with the next checkpoint of its Raft group. */
-  #writeCheckpoints(done: () => void): void {
+  #writeCheckpoints(done: (isComplete: boolean) => void): void {
     const { scheduler, checkpoints, store } = this.#host;
-    const replicas = [...this.#host.replicas()].filter(({ raft }) => raft.isMember);
+    const replicas = this.#currentReplicas();
     const pendingGroups = new Set(replicas.map(({ raft }) => raft.id));
     let isDone = false;
     const finish = () => {
       if (isDone) return;
       isDone = true;
-      if (pendingGroups.size > 0) this.#problems.push(describeMissingCheckpoints([...pendingGroups]));
-      done();
+      if (pendingGroups.size > 0) this.#problems.push(describeMissingCheckpoints([...pendingGroups], this.#isPurging));
+      done(pendingGroups.size === 0);
     };
     const checkpoint = (replica: Replica, next: () => void): void => {
       const deadline = scheduler.now() + READ_INDEX_WAIT_MS_MAX;
@@ -108,9 +184,12 @@ export class Compactor {
       };
       replica.confirmRead(deadline, (error) => {
         if (isDone) return;
-        // Without a leader, the checkpoint covers what this node has applied.
-        const isLagging = error !== null && raft.leader !== '' && replica.stopped === null;
-        if (isLagging) scheduler.after(Math.max(0, deadline - scheduler.now()), () => checkpoint(replica, next));
+        const retryAfter = (delay_ms: number) => scheduler.after(delay_ms, () => checkpoint(replica, next));
+        // Without a leader, the checkpoint covers what this node has applied. A purge cannot accept that.
+        const isLagging = error !== null && (raft.leader !== '' || this.#isPurging) && replica.stopped === null;
+        if (isLagging) retryAfter(Math.max(0, deadline - scheduler.now()));
+        else if (this.#isPurging && replica.stopped !== null) next();
+        else if (this.#isPurging && (replica.suspended || replica.machine.hasDueWork)) retryAfter(POLL_INTERVAL_MS);
         else if (replica.suspended || replica.applied <= checkpoints.indexOf(raft.id)) onWritten();
         else if (store.isDiskFull) next();
         else checkpoints.request(raft.id, replica.applied, onWritten);
@@ -124,6 +203,10 @@ export class Compactor {
   }
 
   #finish(): void {
+    if (this.#mustRepeat && this.#state !== null && this.#problems.length === 0) {
+      this.#run(true, this.#state.before);
+      return;
+    }
     const error = this.#problems.length === 0 ? null : this.#problems.join('; ');
     const after = this.#measure();
     const fields = { before: this.#state?.before, after };
@@ -141,7 +224,17 @@ export class Compactor {
   }
 }
 
-function describeMissingCheckpoints(groups: readonly string[]): string {
+function describeRetainedLog(group: string | undefined): string {
+  const cause =
+    group === undefined
+      ? 'no new segment could be written: check the disk and its free space'
+      : `a replica of ${group} still needs its entries: wait until \`health\` passes`;
+  return `deleted data remains in the Raft log, because ${cause}, then retry`;
+}
+
+function describeMissingCheckpoints(groups: readonly string[], isPurging: boolean): string {
+  if (isPurging)
+    return `deleted data of ${groups.join(', ')} was not erased, because the disk is full, or the replica is stopped, has no leader, or was still catching up or deleting after ${CHECKPOINT_WAIT_MS_MAX / 1000} s: check \`health\`, then retry`;
   return `the space of recently deleted data in ${groups.join(', ')} was not freed, because the disk is full or no checkpoint was written within ${CHECKPOINT_WAIT_MS_MAX / 1000} s: check \`health\`, then retry`;
 }
 

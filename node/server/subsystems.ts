@@ -58,6 +58,7 @@ import { WaitVerification } from '../requests/wait-verification.js';
 import { CoherenceService } from '../services/cache/coherence-service.js';
 import type { DataFileGuard } from '../storage/data-file-guard.js';
 import { CompactedError } from '../storage/errors.js';
+import { deleteLeftoverState } from '../storage/leftover-state.js';
 import type { LogLocation, WriteAheadLog } from '../storage/write-ahead-log.js';
 import { MainLoop, type MainLoopHandlers } from './main-loop.js';
 import { PlacementManager } from './placement-manager.js';
@@ -369,7 +370,7 @@ export class Subsystems {
 
   #createAdmin(): AdminHandler {
     const { now, wake, replica, notLeaderError, reportException, groups, integrity, stateStorage, options, env } = this;
-    const backup = new BackupHandler(stateStorage.backupExporter, this);
+    const backup = new BackupHandler(stateStorage.backupExporter, this, env.scheduler);
     const invitations = new InvitationHandler(this);
     return new AdminHandler({
       self: options.id,
@@ -410,8 +411,13 @@ export class Subsystems {
         store: this.#store,
         checkpoints: stateStorage.checkpoints,
         cacheFlush_ms: (options.cache ?? DEFAULT_CACHE_SETTINGS).flush_ms,
+        log: this.log,
         replicas: () => groups.replicas(),
+        isCurrent: (replica) => groups.isCurrentReplica(replica),
+        tryDiscardFormerShards: () => stateStorage.tryDiscardFormerShards(),
+        wake: () => this.loop.wake(),
         chunkBytes: () => this.files.store.usedBytes,
+        deleteLeftoverState: (done) => deleteLeftoverState(env.files, options.data, done),
         purgeFiles: (done) => this.files.reclaimer.reclaim(done),
         event: this.handlers.event,
         fatal: (error) => this.isHalted || this.fatal(error),

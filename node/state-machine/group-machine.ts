@@ -396,6 +396,11 @@ export class GroupMachine {
     return Math.min(earliest, time + date - this.timeline.previewDate(time, this.time, wall, spread));
   }
 
+  /** True if the last entry has left work to later ones, such as deleting the rest of a purged queue's rows. */
+  get hasDueWork(): boolean {
+    return this.deadline() <= this.time;
+  }
+
   /** Yields the cron schedules whose next run the leader must compute. */
   *unplannedSchedules(): IterableIterator<UnplannedSchedule> {
     for (const service of this.#services) yield* service.unplannedSchedules?.() ?? [];

@@ -7,6 +7,8 @@ import { TLS_NAME_FILE } from '../../protocol/tls/certificate-files.js';
 
 /** The directories that hold the node's replicas: the state store, the file chunks and the Raft log. */
 export const REPLICA_DIRECTORIES = ['base', 'files', 'log'] as const;
+/** Holds the copies of replicas that differed from their peers. */
+export const REPLACED_DIRECTORY = 'replaced';
 export const IDENTITY_FILE = 'identity.json';
 export const DISK_PROBE_FILE = 'disk-probe';
 /** Marks the data of a second cluster that was bootstrapped by mistake. The node does not start while it exists. */
@@ -23,8 +25,7 @@ const NODE_FILES: Readonly<Record<NodeFileKind, readonly string[]>> = {
     ...REPLICA_DIRECTORIES,
     // Quarantined data, and data that was set aside when a quarantine was undone.
     ...REPLICA_DIRECTORIES.flatMap((name) => [`${name}.damaged-*`, `${name}.unused-*`, `${name}.damaged-*.unused-*`]),
-    // Copies of replicas that differed from their peers.
-    'replaced',
+    REPLACED_DIRECTORY,
   ],
   auxiliary: [
     IDENTITY_FILE,

@@ -1,15 +1,18 @@
 /**
  * Builds a compact copy of the state store in the writer thread, and replaces the database file with it. The copy is
  * made in short steps between the store's own transactions, so checkpoints continue and no snapshot stays open. A row
- * that changes after it was copied is copied again. The copy is durable before it is renamed.
+ * that changes after it was copied is copied again. The copy is durable before it is renamed. It differs from the
+ * original only in that the bodies of removed messages are zeroed.
  */
 import fs from 'node:fs';
 import { syncDirectory } from '../../protocol/platform/durable-directory.js';
 import { fileError } from '../environment/callbacks.js';
+import { isPageRow, withRowKind, zeroRemovedBodies } from '../services/messages/removed-bodies.js';
+import { type PageRowKind, ROW_KIND } from '../services/messages/row-formats.js';
 import { withLockInMemory } from './copy-on-write.js';
 import { freeBytesOf, hasFreeSpace, LMDB_DATA_FILE, type Lmdb, openLmdb, rowCountOf } from './lmdb.js';
 import { LOCK_FILE, LOCK_FILE_BYTES } from './lmdb-preflight.js';
-import { keyAfter, verifyChecksum } from './store-format.js';
+import { addChecksum, keyAfter, ROW_RANGE, stripRowPrefix, verifyChecksum } from './store-format.js';
 
 const STEP_BYTES_MAX = 4 << 20;
 const STEP_ROWS_MAX = 16_384;
@@ -61,6 +64,7 @@ export class StoreCopy {
   /** Must be called for each key that a transaction of the source writes or deletes, even if it rolls back. */
   markChanged(key: Buffer): void {
     if (this.#phase !== 'copying' || key.compare(this.#nextKey) < 0) this.#changedKeys.push(key);
+    if (isStoredPageRow(key, ROW_KIND.states)) this.markChanged(withRowKind(key, ROW_KIND.bodies));
   }
 
   /** Copies the changed rows, then copies or verifies the next rows. @throws if the copy must be discarded */
@@ -95,7 +99,10 @@ export class StoreCopy {
   }
 
   #copyChangedRows(): void {
-    const changes = this.#changedKeys.map((key) => ({ key, value: this.#source.get(key) }));
+    const changes = this.#changedKeys.map((key) => {
+      const value = this.#source.get(key);
+      return { key, value: value && this.#valueToCopy({ key, value }) };
+    });
     this.#changedKeys = [];
     if (changes.length === 0) return;
     this.#requireSpace(changes.reduce((bytes, { value }) => bytes + (value?.length ?? 0), 0));
@@ -110,15 +117,32 @@ export class StoreCopy {
     const rows: Row[] = [];
     let bytes = 0;
     for (const row of this.#source.getRange({ start: this.#nextKey, limit: STEP_ROWS_MAX })) {
-      rows.push(row);
+      rows.push({ key: row.key, value: this.#valueToCopy(row) });
       bytes += row.key.length + row.value.length;
       if (bytes >= STEP_BYTES_MAX) break;
     }
     return rows;
   }
 
+  #valueToCopy({ key, value }: Row): Buffer {
+    if (!isStoredPageRow(key, ROW_KIND.bodies)) return value;
+    const statesKey = withRowKind(key, ROW_KIND.states);
+    const states = this.#source.get(statesKey);
+    if (states === undefined) return value;
+    // The new checksum must not hide corruption.
+    const path = this.#sourcePath;
+    return addChecksum(
+      key,
+      zeroRemovedBodies(verifyChecksum(key, value, path), verifyChecksum(statesKey, states, path)),
+    );
+  }
+
+  get #sourcePath(): string {
+    return `${this.#storeDirectory}/${LMDB_DATA_FILE}`;
+  }
+
   #append(rows: readonly Row[]): void {
-    for (const { key, value } of rows) verifyChecksum(key, value, `${this.#storeDirectory}/${LMDB_DATA_FILE}`);
+    for (const { key, value } of rows) verifyChecksum(key, value, this.#sourcePath);
     this.#requireSpace(rows.reduce((bytes, { key, value }) => bytes + key.length + value.length, 0));
     this.db.transactionSync(() => {
       // With `append`, LMDB fills each page instead of splitting it in half.
@@ -145,4 +169,8 @@ export class StoreCopy {
     const [needed, free] = [neededBytes, freeBytes].map((size) => (size / 2 ** 20).toFixed(1));
     throw fileError('ENOSPC', `the copy needs ${needed} MiB of free space, but the disk has ${free} MiB`);
   }
+}
+
+function isStoredPageRow(storedKey: Buffer, kind: PageRowKind): boolean {
+  return storedKey[0] === ROW_RANGE.start[0] && isPageRow(stripRowPrefix(storedKey), kind);
 }

@@ -118,6 +118,8 @@ export class WriteAheadLog {
   /** How often the current write batch has failed for lack of space. */
   #writeFailures = 0;
   #writeRetry: Timer | null = null;
+  /** The newest segment that `retireSegments` has covered, or 0. */
+  #lastRetiredSegment = 0;
   #hasFailed = false;
   #isClosed = false;
   #onClosed: (() => void) | null = null;
@@ -212,6 +214,20 @@ export class WriteAheadLog {
     this.#deleteUnneededSegments();
   }
 
+  /** Marks all current segments for deletion. The caller must get a batch appended, and their entries released. */
+  retireSegments(): void {
+    this.#lastRetiredSegment = this.#segment.id;
+  }
+
+  get hasRetiredSegments(): boolean {
+    return this.#inventory.oldestSegment <= this.#lastRetiredSegment;
+  }
+
+  /** True if the current segment is retired, and the next append, even of an empty batch, would leave it. */
+  get isSealDue(): boolean {
+    return this.#segment.id <= this.#lastRetiredSegment && this.#preallocator.isReady;
+  }
+
   /** Returns the group and entry that prevent deleting the oldest segment, or null if no sealed one is needed. */
   findSegmentPin(): SegmentPin | null {
     return this.#inventory.findPin(this.#writeOffset);
@@ -249,7 +265,9 @@ export class WriteAheadLog {
   /** Only a sealed segment can be deleted, and an oversized one could take a long time to fill up. */
   #shouldSealEarly(): boolean {
     const isEmpty = this.#writeOffset === SEGMENT_HEADER_BYTES;
-    return !isEmpty && this.#preallocator.isReady && this.#preallocator.isOversized(this.#segment);
+    return (
+      !isEmpty && (this.isSealDue || (this.#preallocator.isReady && this.#preallocator.isOversized(this.#segment)))
+    );
   }
 
   /** Adds the pending start records from recovery to a write batch, and resolves all its start records. */

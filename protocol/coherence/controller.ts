@@ -125,6 +125,12 @@ export class CacheController<R> {
     this.#relinquishAllEvicted();
   }
 
+  /** Evicts the keys that have no value. A shard stores the name of a deleted key while a cache holds its line. */
+  evictAbsent(now_ms: number): void {
+    for (const line of [...this.#lines.values()])
+      if (line.state !== 'I' && line.newestRecord.value === null) this.#evictLine(line, now_ms);
+  }
+
   /** Flushes the unflushed writes of `key` to its shard, or those of all keys if `key` is undefined. */
   flush(key: string | undefined, now_ms: number): void {
     for (const line of [...this.#dirtyLines])

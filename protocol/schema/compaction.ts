@@ -9,7 +9,7 @@ export interface StoredSizes {
 }
 
 export interface CompactionState {
-  readonly step: 'purging' | 'checkpointing' | 'copying' | 'done';
+  readonly step: 'purging' | 'checkpointing' | 'copying' | 'releasing the log' | 'done';
   /** The fraction of the copy that is done, from 0 to 1. */
   readonly progress: number;
   readonly before: StoredSizes;
@@ -17,4 +17,6 @@ export interface CompactionState {
   readonly after: StoredSizes | null;
   /** Why the compaction failed, or null. */
   readonly error: string | null;
+  /** True if the compaction erases all deleted data. Absent up to 0.9.0, whose purge erases only file contents. */
+  readonly erases?: boolean;
 }

@@ -5,8 +5,8 @@ import type { LogPosition } from '../../node/engine/service.js';
 import { type CheckpointView, keyPrefixOf } from '../../node/engine/tables/checkpoint-view.js';
 import { Tables } from '../../node/engine/tables/tables.js';
 import { GroupRows } from '../../node/groups/group-rows.js';
-import { VALUES_TABLE, ValueStore } from '../../node/services/cache/key-store.js';
-import { MESSAGES_TABLE, MessageStore } from '../../node/services/messages/message-store.js';
+import { ValueStore } from '../../node/services/cache/key-store.js';
+import { MESSAGES_TABLE, MessageStore, VALUES_TABLE } from '../../node/services/messages/message-store.js';
 import {
   createCoordinationMachine,
   createShardMachine,

@@ -8,12 +8,10 @@ import { numberKey, stringKey, tupleKey } from '../../engine/tables/table-keys.j
 import type { Tables } from '../../engine/tables/tables.js';
 import { CounterFloor, counterIndexOf } from '../messages/message-ids.js';
 import { NEW_RECORD } from '../messages/message-page.js';
-import { MessageStore } from '../messages/message-store.js';
+import { MessageStore, VALUES_TABLE } from '../messages/message-store.js';
 import { ID_OFFSET_MAX } from '../messages/page-index.js';
 import { EvictionOrder, toRankedKey } from './eviction-order.js';
 import { KEY_ROW, type KeyRow, type LastWrites, NO_WRITERS, VERSION_ROW } from './rows.js';
-
-export const VALUES_TABLE = 'cache.values';
 
 /** The value store is compacted once its range of positions is this many times the number of live values. */
 const COMPACTION_SPAN_RATIO = 4;

@@ -374,7 +374,19 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
         `\`expire_ms\` is required, because ${from} expires and ${to} has permanent versions, so nothing was moved: pass a lifetime, or for no expiry Infinity (in a command, \`never\`)`,
       );
     this.#markDeleted(from, row, at);
-    return this.#addVersion(to, expiryOf(expire_ms, at) ?? row.expiresAt, this.#copyVersion(newest, to, at));
+    const outcome = this.#addVersion(to, expiryOf(expire_ms, at) ?? row.expiresAt, this.#copyVersion(newest, to, at));
+    if (at.rulesVersion >= RULES_V10) this.#deleteNewestVersion(from);
+    return outcome;
+  }
+
+  /** A moved version must not stay at its old path, where a purge of the new path would not reach it. */
+  #deleteNewestVersion(path: string): void {
+    const row = this.#fileByPath.get(path) as FileVersionsRow;
+    const [newest, earlier] = [row.versions.slice(0, 1), row.versions.slice(1)];
+    this.#dates.onPathDeleted(path, newest);
+    if (earlier.length === 0) this.#fileByPath.delete(path);
+    else this.#fileByPath.put(path, { ...row, versions: earlier });
+    this.#deleteVersions(newest);
   }
 
   #revert({ path, version: number }: FieldsOf<'file.revert'>, at: Position): Outcome {

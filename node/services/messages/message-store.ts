@@ -20,6 +20,8 @@ import { PAGE_KEY, type ReadStoredRow, ROW_KIND } from './row-formats.js';
 import { compareTimerKeys, StoreContext, TIMER_CLOCKS, type TimerClock } from './store-context.js';
 
 export const MESSAGES_TABLE = 'messages';
+/** The values of keys are stored as messages too. */
+export const VALUES_TABLE = 'cache.values';
 
 /** Maximum number of bytes that one backlog prefetches before the next backlog is served. */
 const PREFETCH_SLICE_BYTES_MAX = 65_536;

@@ -179,7 +179,8 @@ export interface Files {
     },
   ): Promise<number>;
   /**
-   * Renames a file, replacing any file at the destination. Resolves with the new version number.
+   * Renames a file, replacing any file at the destination. Resolves with the new version number. Only the file's earlier
+   * versions stay at the old path.
    * @throws ConcordError NO_SUCH_FILE, CONFLICT if `ifVersion` does not match, or INVALID if the file expires, the
    * destination is permanent, and `expire_ms` is not set
    */

@@ -289,7 +289,7 @@ export const FILE_SERVICE = {
       argument: params(param('from', path, 'the old path'), param('to', path, 'the new path'), CONDITION, FILE_EXPIRY),
       result: tuple(version),
       description:
-        'Renames a file. Earlier versions stay at the old path. The condition applies to the file at the new path. If `expire_ms` is nil, the file expires, and the new path has versions that do not, the command fails with `INVALID`. Result: `[version of the file at the new path]`.',
+        'Renames a file. Only its earlier versions stay at the old path, as those of a removed file. The condition applies to the file at the new path. If `expire_ms` is nil, the file expires, and the new path has versions that do not, the command fails with `INVALID`. Result: `[version of the file at the new path]`.',
       text: ({ from, to, condition, expire_ms }) =>
         `mv ${from} ${to}${formatCondition(condition)}${formatExpiry(expire_ms)}`,
     }),

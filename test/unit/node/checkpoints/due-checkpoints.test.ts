@@ -32,7 +32,12 @@ function createCheckpoints(
     isDelayed: () => false,
     onProgress() {},
   });
-  const log = stub<WriteAheadLog>({ usedBytes: () => BUDGET_BYTES, findSegmentPin: () => pin, writtenBytes });
+  const log = stub<WriteAheadLog>({
+    usedBytes: () => BUDGET_BYTES,
+    findSegmentPin: () => pin,
+    hasRetiredSegments: false,
+    writtenBytes,
+  });
   return new Checkpoints(store, new Map(), log, { memory_budget: BUDGET_BYTES, log_budget: BUDGET_BYTES }, host);
 }
 

@@ -1,6 +1,6 @@
 /** Tests the erasure of purged contents on one node, by searching its simulated disk. */
 import { expect } from 'chai';
-import { ChunkEraser, ERASURE_GRACE_PERIODS_MAX } from '../../../../node/files/chunk-eraser.js';
+import { ChunkEraser, ERASURE_GRACE_PERIODS_MAX, NO_LEADER_PROBLEM } from '../../../../node/files/chunk-eraser.js';
 import { ChunkStore } from '../../../../node/files/chunk-store.js';
 import { type ChunkHash, hashChunk } from '../../../../node/files/chunks.js';
 import { ErasureFile } from '../../../../node/files/erasure-file.js';
@@ -31,6 +31,7 @@ class Fixture {
   /** The chunks that other nodes have. */
   readonly remote = new Map<ChunkHash, Buffer>();
   hasAllVersions = true;
+  isCurrent = true;
   /** The time between log entries. */
   tick_ms = 1;
   store!: ChunkStore;
@@ -58,7 +59,7 @@ class Fixture {
       metadata: () => this.#metadata,
       clusterTime: () => Math.max(this.#metadata.erasedAt, time.now() - (time.now() % this.tick_ms)),
       defer: (task: () => void) => time.defer(task),
-      catchUp: (done: (isCurrent: boolean) => void) => done(true),
+      catchUp: (done: (isCurrent: boolean) => void) => done(this.isCurrent),
       whenRemovalsRecorded: (done: () => void) => done(),
       event: (_: string, { error }: Readonly<Record<string, unknown>>) => this.problems.push(error),
       readChunk() {},
@@ -143,6 +144,17 @@ describe('the erasure of purged contents', () => {
     expect([node.store.chunkCount, node.eraser.pending_ms]).to.deep.equal([101, KEEP_MS]);
     node.expectErasedAfter(BOUND_MS - KEEP_MS);
     expect([node.store.chunkCount, node.problems]).to.deep.equal([100, []]);
+  });
+
+  it('stops reporting a problem once a later pass has succeeded, although the erasure is still pending', () => {
+    node.put(SECRET);
+    node.purge(SECRET);
+    node.isCurrent = false;
+    node.time.advance(5 * MINUTE_MS);
+    expect(node.eraser.delay?.error).to.equal(NO_LEADER_PROBLEM);
+    node.isCurrent = true;
+    node.time.advance(5 * MINUTE_MS);
+    expect([node.eraser.delay, node.eraser.pending_ms]).to.deep.equal([null, 10 * MINUTE_MS]);
   });
 
   it('leaves none of 4,000 purged chunks among 4,000 live ones', () => {

@@ -31,12 +31,12 @@ export const COMPACT_COMMANDS = {
         name: 'purge',
         kind: 'switch',
         effect: 'destroys',
-        help: 'also delete all removed files permanently, so that `revert` cannot restore them, and free their space and that of failed uploads',
+        help: 'also delete all removed files permanently, so that `revert` cannot restore them, and erase the bytes of all deleted jobs, keys and files from the data directories',
       },
     ],
     effect: 'changes',
     returns: '[{node, store_before, store_after, files_before, files_after, error}]',
-    failsIf: 'a node was not compacted, or only in part',
+    failsIf: 'a node was not compacted, or only in part, or --purge may have left deleted data on a node',
     help: 'reclaim the disk space of deleted data',
     details:
       'Replaces the state store of each node with a copy that has no unused space. The node keeps serving, and needs free disk space for the copy. The command waits as long as that takes: --timeout applies to each request. If the command is interrupted, the current node still finishes.\n`store_before`, `store_after`: the size of the state store in bytes, or null if it is unknown.\n`files_before`, `files_after`: the disk space of the stored file contents in bytes, or null if it is unknown.\n`error`: why the node was not compacted or only in part, or null.',
@@ -47,12 +47,23 @@ export const COMPACT_COMMANDS = {
       const named = node ?? call.namedNode;
       if (named !== undefined) requireNode(named, members);
       const nodes = named === undefined ? members.map(({ id }) => id).sort(compareNames) : [named];
+      if (flags.purge) await Promise.all(members.map(({ id }) => releaseDeletedKeys(id, call)));
       const result = await compactInTurn(nodes, flags.purge === true, call).finally(() => call.updateMeter(''));
       return { result, ...(result.some(({ error }) => error !== null) ? { unwell: true } : {}) };
     },
     screenResult: (rows) => ({ text: formatCompactions(rows) }),
   }),
 } as const;
+
+/** Every cache must do this before the first node is purged, because its writes and lines are stored on other nodes. */
+async function releaseDeletedKeys(node: string, call: CommandCall): Promise<void> {
+  try {
+    await (await call.cluster()).admin('cache', { flush: true, evict_absent: true }, call.callOptions(node));
+  } catch (error) {
+    // The node's own row reports that.
+    if (!isNodeUnreachable(error)) throw error;
+  }
+}
 
 async function compactInTurn(nodes: readonly string[], purge: boolean, call: CommandCall): Promise<CompactionRow[]> {
   const rows: CompactionRow[] = [];
@@ -78,6 +89,7 @@ async function compactInTurn(nodes: readonly string[], purge: boolean, call: Com
   return rows;
 }
 
+const OUTDATED_NODE_MESSAGE = 'the release of this node cannot erase deleted jobs and keys: upgrade it, then retry';
 const LOST_NODE_MESSAGE =
   'the node stopped responding or restarted, so it may not be compacted. Its data is safe: check its log, then retry';
 
@@ -98,7 +110,7 @@ async function compactNode(node: string, purge: boolean, call: CommandCall): Pro
       );
       await call.awaitOrCancel(sleep(POLL_INTERVAL_MS), false);
     }
-    return state;
+    return state !== null && purge && state.erases === undefined ? { ...state, error: OUTDATED_NODE_MESSAGE } : state;
   } catch (error) {
     if (!isNodeUnreachable(error)) throw error;
     return state === null ? 'the node cannot be reached: retry when it is up' : null;

@@ -185,6 +185,27 @@ describe('the lifetime of files', () => {
   });
 });
 
+describe('the old path of a moved file', () => {
+  for (const [title, rules, once, twice] of [
+    ['keeps only the earlier versions', RULES_V10, [], ['6 removed', '4 of 3 bytes']],
+    [
+      'keeps the moved version under the rules of 0.9.0',
+      RULES_V9,
+      ['2 removed', '1 of 3 bytes'],
+      ['6 removed', '5 of 3 bytes', '4 of 3 bytes'],
+    ],
+  ] as const)
+    it(title, () => {
+      const c = new FileGroup({}, rules);
+      c.put('once', 'one');
+      c.move('once', 'a');
+      c.put('twice', 'one');
+      c.put('twice', 'one');
+      c.move('twice', 'b');
+      expect([c.versions('once'), c.versions('twice'), c.list()]).to.deep.equal([once, twice, ['a', 'b']]);
+    });
+});
+
 describe('a move of a file that expires', () => {
   const expiresOf = (c: FileGroup) =>
     (c.map.group.replica.query('file.stat', ['to', 0]) as ResultOf<'file.stat'>)?.[2][1];

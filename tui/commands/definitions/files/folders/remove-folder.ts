@@ -12,6 +12,7 @@ export function removeFolder(folder: string, purge: boolean, call: CommandCall):
   return run.complete(async () => {
     const { files } = await call.cluster();
     const listed = await listRemovable(files, folder, purge, run.options);
+    if (listed.length === 0 && purge) await eraseUnlistedFiles(files, folder, run.options);
     if (listed.length === 0) throw await noSuchFolderError(files, folder, run.options);
     await run.forEach(listed, async ({ path, size }) => {
       try {
@@ -23,6 +24,15 @@ export function removeFolder(folder: string, purge: boolean, call: CommandCall):
       }
     });
   });
+}
+
+/** No listing has the expired files, but the purge of any path erases them, even if that path does not exist. */
+async function eraseUnlistedFiles(files: Files, folder: string, options: CallOptions): Promise<void> {
+  try {
+    await files.remove(`${prefixOf(folder)}-`, { ...options, purge: true, ifVersion: 0 });
+  } catch (error) {
+    if (!(error instanceof ConcordError) || error.code !== 'NO_SUCH_FILE') throw error;
+  }
 }
 
 export async function describeFolderLoss(folder: string, purge: boolean, call: CommandCall): Promise<string> {
