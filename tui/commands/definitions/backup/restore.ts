@@ -172,10 +172,10 @@ function refusalError(problems: readonly string[], count: number): ConcordError 
 
 function explainInterruption(error: unknown): never {
   if (!(error instanceof ConcordError)) throw error;
-  throw new AdviceError(error.code, `${problemOf(error)}. The restore is incomplete`, {
+  throw new AdviceError(error.code, `${problemOf(error)}. This command has not completed the restore`, {
     definite: false,
     details: error.details,
-    hint: advice`Remove the cause, and repeat the command, which continues the restore. Until then, an incomplete queue delivers nothing. To give it up, run ${suggest('queue NAME delete')}.`,
+    hint: advice`Remove the cause, and repeat the command, which continues the restore. Only a queue for which ${suggest('why NAME')} reports a restore is incomplete. It delivers nothing until then, or until you delete it.`,
   });
 }
 
