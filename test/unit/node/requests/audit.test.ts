@@ -89,7 +89,10 @@ describe('the audit log', () => {
     for (const name of privileged)
       audit.watchCommand(AUDITED_CLIENT, createEnvelope(name, [])).respond(SUCCESS_RESPONSE);
     const routine = privileged.filter((name) => !lines.some(({ action }) => action === name));
-    expect(routine).to.have.members(['session.open', 'file.holds', 'file.copies', 'line.evict']);
+    expect(routine).to.have.members([
+      ...['session.open', 'file.holds', 'file.copies', 'line.evict'],
+      ...['queue.restore_check', 'queue.restore', 'queue.restore_end'],
+    ]);
   });
 
   it('covers admin requests that change something, but not monitoring', () => {

@@ -213,7 +213,8 @@ export class SelectiveRestore {
 
   async *#readChunks(size: number): AsyncGenerator<Buffer> {
     for (let left = size; left > 0; ) {
-      const [[, chunk]] = (await this.#next()) as readonly [Extract<ExportMessage, readonly ['chunk', Buffer]>, number];
+      const [message] = await this.#next();
+      const chunk = (message as Extract<ExportMessage, readonly ['chunk', Buffer]>)[1];
       left -= chunk.length;
       yield chunk;
     }

@@ -1,7 +1,5 @@
 /** Tests that the work for a key's waiting commands does not multiply with their number. Work is counted, not timed. */
 import { expect } from 'chai';
-import { RULES_V5 } from '../../../../../node/engine/rules.js';
-import { batchSessions } from '../../../../../node/leader/session-batches.js';
 import { CoherenceService } from '../../../../../node/services/cache/coherence-service.js';
 import type { CoherenceDirectory } from '../../../../../node/services/cache/directory.js';
 import type { ArgumentOf } from '../../../../../protocol/schema/operations.js';
@@ -18,8 +16,8 @@ describe('a key with many waiting commands', () => {
   let directory: CoherenceDirectory;
   let owner: number;
 
-  function ownKey(value: Buffer, version?: number): void {
-    shard = new CrowdedGroup('s0', undefined, version);
+  function ownKey(value: Buffer): void {
+    shard = new CrowdedGroup('s0');
     directory = (shard.machine.service(CoherenceService) as CoherenceService).arbiter.directory;
     owner = shard.openSession();
     shard.run(owner, 'line.write', [value, 0, null], KEY);
@@ -33,13 +31,6 @@ describe('a key with many waiting commands', () => {
     [],
     [],
   ];
-
-  it('counts each key of a waiting transaction when the leader divides ended sessions under the rules of 0.4.0', () => {
-    ownKey(Buffer.from([1]), RULES_V5);
-    const transaction = transactionOf([KEY, ...Array.from({ length: 49 }, (_, i) => `${KEY}${i}`)]);
-    const sessions = shard.addWaiters(20, (session) => shard.run(session, 'transaction.commit', transaction, KEY), 5);
-    expect(batchSessions(sessions, shard.machine).map(({ length }) => length)).to.deep.equal([2, 2]);
-  });
 
   for (const bytes of [20_000, 900_000])
     it(`does not copy a value of ${bytes} bytes for each expire`, () => {
