@@ -30,6 +30,7 @@ const NAMED_TABLES = [
   'queues.groups.throttles.timers',
   'queues.kept',
   'queues.notified',
+  'queues.partitions',
   'queues.partitions.throttles',
   'queues.partitions.throttles.timers',
   'queues.pressure.growing',
@@ -101,6 +102,9 @@ export class ShardPruner {
     for (const queue of moved(events.retainingQueues())) events.setRetention(queue, 0, this.#beginStep());
     // Removing a job can add or complete a job in another queue. That queue has the same tag, so it moves too.
     for (;;) {
+      // The holds of sessionless deliveries would end only with time.
+      for (const [queue, id] of [...lifecycle.groupHolds.jobsOfSession(0)])
+        if (isMoved(queue)) lifecycle.endGroupHold(queue, id);
       const queues = moved([
         ...Array.from(messages.nonEmptyQueues(), ({ name }) => name),
         ...Array.from(retention.lists.queuesWith('completed').scan(), ([name]) => name),

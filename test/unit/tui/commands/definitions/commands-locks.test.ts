@@ -74,8 +74,8 @@ describe('`acquire` command', () => {
     ];
     const build = ['build', 118, [[14, 'ci-7', 2, 3, 1, 9000, 0, '']], queue, 1, 2, 0];
     const free = null;
-    const find = ({ argument }: RecordedRequest) => ((argument as string[])[0] === 'build' ? build : free);
-    const cluster = new FakeCluster({ 'lock.find': find });
+    const find = ({ argument }: RecordedRequest) => [(argument as string[])[0] === 'build' ? build : free, []];
+    const cluster = new FakeCluster({ 'lock.describe': find });
     const progressText = await new Promise<string>((onProgress) => {
       cluster.locks.grantGate = new Promise(() => {});
       void runLine({ ...createCommandContext(cluster), onProgress }, 'acquire docs build');
@@ -215,31 +215,21 @@ describe('lock inspection commands', () => {
     expect(rows.map(({ lock }) => lock)).to.deep.equal(all.map(([name]) => name));
   });
 
-  it('fetches all pages for `lock` and `waits`, or only the first page from a node without pagination', async () => {
+  it('fetches all pages for `lock` and `waits`', async () => {
     const holder = [14, 'ci', 1, 1, 1, 0, 0, ''];
     const edge = [17, 1, 3, 14, 1, 'k', 1];
     const pages = {
-      'lock.find': ({ argument }: RecordedRequest) => {
+      'lock.describe': ({ argument }: RecordedRequest) => {
         const [name, known = 0] = argument as [string, number?];
-        return [name, 1, Array(Math.min(500, 700 - known)).fill(holder), [], 700, 0, 0];
+        return [[name, 1, Array(Math.min(500, 700 - known)).fill(holder), [], 700, 0, 0], []];
       },
       'lock.waits': ({ argument }: RecordedRequest) => Array((argument as number[])[1] === 500 ? 20 : 500).fill(edge),
       sessions: () => SESSIONS_RESPONSE,
     };
-    const withoutPagination = (name: keyof typeof pages) => (request: RecordedRequest) =>
-      (request.argument as unknown[]).length > 1 ? new ConcordError('INVALID') : pages[name](request);
-    const lengths = async (cluster: FakeCluster) => {
-      const lock = (await runForResult(createCommandContext(cluster), 'lock k')) as { holders: unknown[] };
-      const waits = (await runForResult(createCommandContext(cluster), 'waits')) as { edges: unknown[] };
-      return [lock.holders.length, waits.edges.length];
-    };
-    expect(await lengths(new FakeCluster(pages))).to.deep.equal([700, 520]);
-    const oldCluster = new FakeCluster({
-      'lock.find': withoutPagination('lock.find'),
-      'lock.waits': withoutPagination('lock.waits'),
-      sessions: SESSIONS_RESPONSE,
-    });
-    expect(await lengths(oldCluster)).to.deep.equal([500, 500]);
+    const context = createCommandContext(new FakeCluster(pages));
+    const lock = (await runForResult(context, 'lock k')) as { holders: unknown[] };
+    const waits = (await runForResult(context, 'waits')) as { edges: unknown[] };
+    expect([lock.holders.length, waits.edges.length]).to.deep.equal([700, 520]);
   });
 
   it('sends no query for `holds` if there is no session yet', async () => {
@@ -286,7 +276,9 @@ describe('lock inspection commands', () => {
       lastToken: 118,
       delay: null,
     });
-    expect(await runForResult(createCommandContext(new FakeCluster({ 'lock.find': null })), 'lock a')).to.deep.equal({
+    expect(
+      await runForResult(createCommandContext(new FakeCluster({ 'lock.describe': [null, []] })), 'lock a'),
+    ).to.deep.equal({
       lock: 'a',
       mode: null,
       holders: [],
