@@ -26,6 +26,9 @@ const OUTAGES_MAX = 3;
 /** A member's outages are forgotten once it has been able to lead for this long. */
 const STABLE_MS = 30_000;
 
+/** A shard is created in epoch 1, and gets its preferred leader in the next one. */
+const FIRST_PLAN_EPOCH = 2;
+
 export interface ShardMoverHost {
   readonly self: NodeId;
   readonly coordination: Replica;
@@ -48,8 +51,8 @@ export class ShardMover {
   readonly #mapRefreshTermByShard = new Map<GroupId, number>();
   /** Members that could not lead, and have not regained their share. Until then, they are the home of too few keys. */
   readonly #returningMembers = new Set<NodeId>();
-  /** The last placement epoch in which each shard had its preferred leader. An operator may have moved it since. */
-  readonly #preferredEpochByShard = new Map<GroupId, number>();
+  /** The last placement epoch in which each shard needed no transfer. An operator may have moved it since. */
+  readonly #balancedEpochByShard = new Map<GroupId, number>();
   readonly #outagesByMember = new Map<NodeId, { readonly count: number; readonly lastSeenAt: number }>();
   #isRefreshing = false;
   #nextCheckAt = Number.NEGATIVE_INFINITY;
@@ -75,9 +78,7 @@ export class ShardMover {
     for (const replica of this.#host.shards()) {
       const { raft } = replica;
       const placement = map.placement(raft.id);
-      if (placement === undefined) continue;
-      if (raft.leader === placement.leader) this.#preferredEpochByShard.set(raft.id, placement.epoch);
-      if (!raft.isLeader) continue;
+      if (!raft.isLeader || placement === undefined) continue;
       led.push({ replica, placement });
       if (placement.settled) continue;
       if (this.#mapRefreshTermByShard.get(raft.id) !== raft.term) {
@@ -133,6 +134,7 @@ export class ShardMover {
         this.#nextCheckAt = Math.min(this.#nextCheckAt, now + REPORT_RETRY_MS);
       } else if (map.avoidanceOf(id) !== undefined) this.#returningMembers.add(id);
       else if (this.#returningMembers.has(id) && this.#leadsShare(map, id, share)) this.#returningMembers.delete(id);
+    this.#recordBalancedShards(map, share);
     const preferredLeaders = choosePreferredLeaders([...map.placements()], (id) => map.avoidanceOf(id) !== undefined);
     if (map.avoidanceOf(self) !== undefined) {
       const replicas = [...this.#host.shards(), this.#host.coordination];
@@ -144,7 +146,7 @@ export class ShardMover {
     const hasSurplus = led.length > share;
     // A member that leads nothing gets a shard even from a node without a surplus, which then gets one of its own.
     const isOwed = (group: GroupId, leader: NodeId) =>
-      this.#preferredEpochByShard.get(group) !== map.placement(group)?.epoch &&
+      this.#balancedEpochByShard.get(group) !== map.placement(group)?.epoch &&
       !this.#leadsShare(map, leader, hasSurplus ? share : Math.min(share, 1));
     const leadsTooMany = led.length > shardsPerLeaderMax(shards, eligibleCount);
     const transferable = led
@@ -168,6 +170,16 @@ export class ShardMover {
       raft.canTransferQuickly(leader, now) &&
       raft.transferLeadership(leader, now);
     if (transferable.some(tryTransfer)) this.#nextTransferAt = now + TRANSFER_INTERVAL_MS;
+  }
+
+  #recordBalancedShards(map: ClusterMap, share: number): void {
+    for (const { raft } of this.#host.shards()) {
+      const { epoch = 0, leader = '' } = map.placement(raft.id) ?? {};
+      if (this.#balancedEpochByShard.get(raft.id) === epoch) continue;
+      // After a move, the preferred leader may still have to give the shards that it leads to a new member.
+      if (raft.leader === leader || (epoch <= FIRST_PLAN_EPOCH && this.#leadsShare(map, leader, share)))
+        this.#balancedEpochByShard.set(raft.id, epoch);
+    }
   }
 
   #judge(id: NodeId, now: number): MemberVerdict {
