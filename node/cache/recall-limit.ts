@@ -7,7 +7,6 @@
  * an upgrade, and a writer must then wait.
  */
 
-import { CACHE_SERVICE } from '../../protocol/schema/services/cache.js';
 import { OVERDUE_SESSIONS_MAX } from '../../protocol/wire/messages.js';
 import type { Replica } from '../replicas/replica.js';
 import { CoherenceService } from '../services/cache/coherence-service.js';
@@ -16,8 +15,6 @@ import type { SessionsProvider } from '../services/sessions/sessions.js';
 /** A client is overdue this long after a recall. Adding its session TTL and the commits, a writer waits under 3 s. */
 const RECALL_GRACE_MS = 200;
 const RECALL_CHECK_INTERVAL_MS = 50;
-
-const { lines_per_command_max } = CACHE_SERVICE.limits;
 
 interface RecallLimitGroups extends SessionsProvider {
   readonly coordination: Replica;
@@ -99,7 +96,7 @@ export class RecallLimit {
     this.#reclaimsInFlight.add(id);
     this.#host.freeOrphanedLines(shard.raft.id, backup, (count) => {
       this.#reclaimsInFlight.delete(id);
-      if (count === lines_per_command_max.value) this.#freeOrphanedLines(shard, backup);
+      if (count > 0) this.#freeOrphanedLines(shard, backup);
     });
   }
 }

@@ -23,7 +23,7 @@ import type { HoldClaim, HoldScan } from '../../engine/claims.js';
 import { firstItems, hasBudget, withinBudget } from '../../engine/entry-budget.js';
 import { writeInteger } from '../../engine/fast-codec.js';
 import { PermittedNames } from '../../engine/listing-scope.js';
-import { RULES_V4, RULES_V8 } from '../../engine/rules.js';
+import { RULES_V4, RULES_V8, RULES_V10 } from '../../engine/rules.js';
 import {
   type ArgumentReaders,
   type CacheNotice,
@@ -278,7 +278,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
       ...this.#directory.keysHeldBy(session, count_max),
     ]);
     let count = 0;
-    for (const key of [...keys].slice(0, count_max)) {
+    for (const key of reclaimableKeys(at, [...keys].slice(0, count_max))) {
       const line = this.#lines.get(key);
       const hold = line && holdOf(line, session);
       if (line === undefined || hold === undefined || line.isOrphaned) continue;
@@ -304,11 +304,13 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
   /** Frees the orphaned cache lines of a backup replica, but not its own holds: it never consented to that role. */
   #freeOrphanedLines(backup: number, at: Position, effects: Effects): number {
     const keys = this.#directory.orphanedKeysOf(backup, this.#limits.lines_per_command_max);
-    for (const key of keys) {
+    let count = 0;
+    for (const key of reclaimableKeys(at, keys)) {
       const line = this.#lines.get(key);
       if (line !== undefined) this.#freeHold(key, line.owner, at, effects);
+      count++;
     }
-    return keys.length;
+    return count;
   }
 
   /** Resets a cache line to its last flushed value, because its owner and its backup replica are both gone. */
@@ -425,4 +427,8 @@ function hasKeepExpiryMarker(writers: LastWrites): boolean {
 
 function isBackedUpBy(line: LineRow, backup: number, owner: number): boolean {
   return line.owner === owner && line.backup === backup;
+}
+
+function reclaimableKeys(at: Position, keys: readonly string[]): Iterable<string> {
+  return at.rulesVersion < RULES_V10 ? keys : withinBudget(at, keys);
 }

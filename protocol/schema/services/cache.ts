@@ -394,7 +394,7 @@ export const CACHE_SERVICE = {
       ),
       result: u53,
       description:
-        'Takes up to 1,000 cache lines (copies of keys) away from a session, starting with those that it was asked to relinquish. A cache that still serves those lines then returns stale values, so do not send it without `as_backup`. Result: the number of cache lines. The leader of a shard sets `as_backup` if the backup replica is a client.',
+        'Takes up to 1,000 cache lines (copies of keys) away from a session, as far as the work budget allows, starting with those that it was asked to relinquish. A cache that still serves those lines then returns stale values, so do not send it without `as_backup`. Result: the number of cache lines. The leader of a shard sets `as_backup` if the backup replica is a client.',
       text: ({ session, as_backup }) => `reclaim lines ${as_backup ? 'with backup' : 'of'} ${session}`,
       summary: ({ session, as_backup }) =>
         `free the cached keys ${as_backup ? 'whose backup replica is' : 'of'} session ${session}`,
