@@ -2,7 +2,7 @@
 
 import { type FieldValue, flag, list, orNull, text, tuple, u32, u53 } from '../../../encoding/fields.js';
 import { LIMITS } from '../../../limits.js';
-import { clamped, opaqueBytes, quantity, ranged } from '../../primitives/bounds.js';
+import { clamped, identifier, opaqueBytes, quantity, ranged } from '../../primitives/bounds.js';
 import { namedFields, namedParams, type ValuesByName } from '../../primitives/named-values.js';
 import { param } from '../../primitives/params.js';
 import { formatExactMs } from '../command-format.js';
@@ -55,7 +55,7 @@ const UPDATE = namedParams(
 export const SAVED_STATE = namedFields({
   state: ENTRIES,
   steps: ENTRIES,
-  sleeps: list(tuple(entryName, u53), ENTRIES_MAX),
+  sleeps: list(tuple(entryName, identifier('time', u53)), ENTRIES_MAX),
 });
 
 export type JobUpdateField = FieldValue<typeof UPDATE>[number];
