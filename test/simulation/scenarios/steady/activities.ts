@@ -1,7 +1,9 @@
 /** The uses of all services in the steady-use test. Each leaves no live data behind, or only data that expires. */
+
 import type { Cluster, Message, Queue } from '../../../../protocol/client/types.js';
 import type { ResultOf } from '../../../../protocol/schema/operations.js';
 import { LOCK_MODES } from '../../../../protocol/schema/services/locks.js';
+import type { NumberedRecord } from '../../../../protocol/schema/services/queues/queue-restore.js';
 import { hashSecret } from '../../../../protocol/secrets/secret.js';
 import {
   BULL_OPTIONS,
@@ -250,6 +252,15 @@ const QUEUES: Record<string, Activity> = {
     await queue.produceMany([1, 2], { group: name });
     await queue.produceMany([1, 2], { partition: name });
     await queue.delete();
+  },
+  async restoredQueue({ client, name, sleep }) {
+    const target = { queue: name };
+    while ((await client.command('queue.restore_begin', ['archive', [], 1], target)).value !== 'ready')
+      await sleep(100);
+    const records: NumberedRecord[] = [[1, ['job', [1, 'waiting', Buffer.of(1), []]]]];
+    while ((await client.command('queue.restore', ['archive', 0, records], target)).value === 0) await sleep(100);
+    for (const forget of [false, true]) await client.command('queue.restore_end', ['archive', 1, forget], target);
+    await client.queue(name).dequeue();
   },
   /** A queue's event numbers outlast it, until the shard needs the row for another queue. */
   async eventNumbers({ client, name }) {

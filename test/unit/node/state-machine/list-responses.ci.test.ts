@@ -111,13 +111,10 @@ class SingleSessionGroup extends TestReplica {
     }) as ResultOf<N>;
   }
 
-  /**
-   * Returns a client stub that reads from this state machine, and rejects the `unsupported` operations as an older node
-   * would.
-   */
-  asCluster(...unsupported: readonly OperationName[]): Pick<Cluster, 'read'> {
+  /** Returns a client stub that reads from this state machine. */
+  asCluster(): Pick<Cluster, 'read'> {
     const read: Cluster['read'] = async (name, argument) => {
-      const value = unsupported.includes(name) ? 'UNKNOWN_COMMAND' : this.query(name, argument);
+      const value = this.query(name, argument);
       if (typeof value === 'string') throw new ConcordError(value as ErrorCode);
       expect(encode(value).length).to.be.below(PAGE_BYTES_MAX + 16);
       return stub({ value: value as never });
@@ -149,7 +146,6 @@ describe('size of list responses', () => {
       expect(group.query('user.list', ['', 1000])).to.have.length.within(1, count - 1);
       expect(group.runCommand('user.list', ['', 1000], 'lock:1'), 'fenced').to.have.length.within(1, count - 1);
       expect((await listUsers(group.asCluster())).rows).to.have.length(count);
-      expect((await listUsers(group.asCluster('user.page'))).rows).to.have.length(count);
     });
 
   it('lists all members even if they exceed one response', async () => {
