@@ -42,7 +42,8 @@ const DEFAULT_REASONS_V3: typeof DEFAULT_REASONS = {
 };
 
 export function checkReceipt(lifecycle: MessageLifecycle, queue: string, id: number, delivery: number): ReceiptStatus {
-  const location = lifecycle.messages.find(queue)?.find(id);
+  // A queue that is being restored has delivered none of its jobs, so the receipt is that of a deleted job.
+  const location = lifecycle.restores.isRestoring(queue) ? undefined : lifecycle.messages.find(queue)?.find(id);
   if (location === undefined) {
     const hasExisted = id > 0 && delivery > 0 && id <= lifecycle.ids.last(queue);
     return { code: hasExisted ? ACK_STATUS.late : ACK_STATUS.unknown, delivery };

@@ -27,13 +27,15 @@ import type { ShardQueueService } from '../queues.js';
 import { RecordApplier } from './record-applier.js';
 
 /**
- * The commands that a queue accepts while it is restored. Consumers wait, uploads carry the large values, and the
- * queue can be deleted.
+ * The commands that a queue accepts while it is restored. Consumers wait, the handlers of deleted jobs end their
+ * deliveries, uploads carry the large values, and the queue can be deleted.
  */
 const ALLOWED_OPERATIONS: ReadonlySet<number> = new Set(
   (
     [
       ...['queue.take', 'queue.dequeue', 'queue.consume', 'queue.work', 'bullmq.work'],
+      ...['queue.start', 'queue.extend', 'queue.progress', 'queue.ack', 'queue.finish'],
+      ...['queue.nack', 'queue.fail', 'queue.reject', 'queue.return'],
       ...['queue.upload', 'queue.release_value', 'queue.unschedule', 'queue.empty'],
       ...Object.keys(QUEUE_RESTORE_SERVICE.operations),
     ] as OperationName[]

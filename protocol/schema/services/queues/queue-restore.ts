@@ -143,7 +143,7 @@ export const QUEUE_RESTORE_SERVICE = {
       ),
       result: oneOf('ready', 'searching', 'waiting'),
       description:
-        "Applies the settings to an empty queue, raises its ID counter, and marks it as being restored. A marked queue delivers nothing, runs no timers, and rejects other changes with `WRONG_STATE`, except for `queue.unschedule` and `queue.empty`, which removes the mark. Result: `ready`, or else the command must be repeated: immediately while it is `searching` for links to the queue's former jobs, and after a pause while it is `waiting` for their deletion or their handlers. Fails as `queue.restore_check` does.",
+        "Applies the settings to an empty queue, raises its ID counter, and marks it as being restored. A marked queue delivers nothing, runs no timers, and rejects other changes with `WRONG_STATE`, except for `queue.unschedule` and `queue.empty`, which removes the mark. It treats each receipt as that of a deleted job. Result: `ready`, or else the command must be repeated: immediately while it is `searching` for links to the queue's former jobs, and after a pause while it is `waiting` for their deletion or their handlers. Fails as `queue.restore_check` does.",
       text: ({ archive }, queue) => `${queuePrefix(queue)}begin restore from ${archive}`,
     }),
     'queue.restore': command(246, {
