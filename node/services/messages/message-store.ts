@@ -20,8 +20,9 @@ import { PAGE_KEY, type ReadStoredRow, ROW_KIND } from './row-formats.js';
 import { compareTimerKeys, StoreContext, TIMER_CLOCKS, type TimerClock } from './store-context.js';
 
 export const MESSAGES_TABLE = 'messages';
-/** The values of keys are stored as messages too. */
+/** The values of keys and the deduplication IDs are stored as messages too. */
 export const VALUES_TABLE = 'cache.values';
+export const DEDUP_IDS_TABLE = 'queues.recent';
 
 /** Maximum number of bytes that one backlog prefetches before the next backlog is served. */
 const PREFETCH_SLICE_BYTES_MAX = 65_536;

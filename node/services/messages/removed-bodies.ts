@@ -5,11 +5,11 @@
  */
 import { keyPrefixOf } from '../../engine/tables/checkpoint-view.js';
 import type { RowReader, StoredRow } from '../../environment/state-store.js';
-import { MESSAGES_TABLE, VALUES_TABLE } from './message-store.js';
+import { DEDUP_IDS_TABLE, MESSAGES_TABLE, VALUES_TABLE } from './message-store.js';
 import { BodiesRow, decodeStatesRow, type PageRowKind, ROW_KIND } from './row-formats.js';
 import { REMOVED_BITS } from './state-bits.js';
 
-const PAGE_PREFIXES = [MESSAGES_TABLE, VALUES_TABLE].map(keyPrefixOf);
+const PAGE_PREFIXES = [MESSAGES_TABLE, VALUES_TABLE, DEDUP_IDS_TABLE].map(keyPrefixOf);
 
 /** True if `key`, which includes the table name, is that of a page's row of this kind. */
 export function isPageRow(key: Buffer, kind: PageRowKind): boolean {

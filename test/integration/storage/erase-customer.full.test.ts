@@ -17,7 +17,7 @@ const PROCEDURE = [...MANUAL.matchAll(/^ *sudo concord (.*)$/gm)].map(([, line =
 /** The names are those of the manual's example. */
 const SECRETS = [
   ...['body', 'large', 'header', 'result', 'reason', 'state', 'log', 'schedule', 'backlog', 'old value', 'value'],
-  ...['file', 'metadata', 'expired file', 'copy'],
+  ...['file', 'metadata', 'expired file', 'copy', 'dedup ID'],
 ].map((kind) => `secret ${kind}.`);
 const NAMES = ['customers/7', 'customer:7', 'staging/upload'];
 const NEIGHBOURS = Array.from({ length: 40 }, (_, i) => `neighbour ${i}.`);
@@ -42,8 +42,8 @@ describe('erasing a customer', function () {
   async function storeCustomer(): Promise<void> {
     const [cache, { files }] = [client.cache(), client];
     const [mail, orders] = [client.queue('mail'), client.queue('orders')];
-    await mail.produce('secret body.', { headers: { to: 'secret header.' } });
-    await mail.produceMany(NEIGHBOURS);
+    await mail.produce('secret body.', { headers: { to: 'secret header.' }, dedup: 'secret dedup ID.' });
+    for (const body of NEIGHBOURS) await mail.produce(body, { dedup: body });
     await mail.schedule('reminder-7', 'secret schedule.', { every_ms: 3_600_000 });
     await orders.settings({ keep_ms: 3_600_000 });
     await orders.produceMany(['completes', 'fails', ...Array.from({ length: 900 }, () => 'secret backlog.')]);

@@ -12,8 +12,12 @@ import { CheckpointView, keyPrefixOf } from '../../../node/engine/tables/checkpo
 import { type RowCodec, StoredTable } from '../../../node/engine/tables/stored-table.js';
 import type { KeyCodec } from '../../../node/engine/tables/table-keys.js';
 import { Tables } from '../../../node/engine/tables/tables.js';
-import { MESSAGES_TABLE, MessageStore, VALUES_TABLE } from '../../../node/services/messages/message-store.js';
-import { DEDUP_IDS_TABLE } from '../../../node/services/queues/deduplication/dedup-window.js';
+import {
+  DEDUP_IDS_TABLE,
+  MESSAGES_TABLE,
+  MessageStore,
+  VALUES_TABLE,
+} from '../../../node/services/messages/message-store.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 
 /** The contents of a state store, with keys and values in hex. */

@@ -5,22 +5,26 @@
  */
 
 import { isPrintableAscii } from '../../../../protocol/util/printable.js';
+import { hasBudget, TIMERS_PER_ENTRY_MAX } from '../../../engine/entry-budget.js';
+import { RULES_V10 } from '../../../engine/rules.js';
+import type { Instant } from '../../../engine/service.js';
 import { ROWS_VERSION } from '../../../engine/tables/row-store.js';
 import { numberRow } from '../../../engine/tables/stored-table.js';
-import { createIndex, type SortedIndex, type Table } from '../../../engine/tables/table.js';
+import { createIndex, lowestKeyElement, type SortedIndex, type Table } from '../../../engine/tables/table.js';
 import { stringKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
-import { MessageStore } from '../../messages/message-store.js';
+import { DEDUP_IDS_TABLE, MessageStore } from '../../messages/message-store.js';
 import type { JobFeature } from '../core/job-feature.js';
 import { HashIndex } from './hash-index.js';
-
-export const DEDUP_IDS_TABLE = 'queues.recent';
 
 /** Memory per deduplication ID in addition to its text: the message index slot, the timestamp and the hash slot. */
 export const DEDUP_ID_OVERHEAD_BYTES = 60;
 
 /** Size of the arrival time (cluster time) that precedes the text of a stored deduplication ID. */
 const TIMESTAMP_BYTES = 6;
+
+/** Expired IDs are removed together at multiples of this interval, so that each needs no log entry of its own. */
+const REMOVAL_INTERVAL_MS = 10_000;
 
 /** Stores each deduplication ID as the body of a pseudo-message that has the ID of the real message. */
 class DedupIdStore extends MessageStore {
@@ -31,6 +35,7 @@ class DedupIdStore extends MessageStore {
 
 export class DedupWindow implements JobFeature {
   readonly #windowDurationOf: (queue: string) => number;
+  readonly #rulesVersion: () => number;
   readonly #ids = new DedupIdStore();
   /** For each queue, the message ID up to which all deduplication IDs are invalidated. */
   readonly #invalidatedUpToByQueue: Table<string, number>;
@@ -42,7 +47,8 @@ export class DedupWindow implements JobFeature {
   );
   readonly #expiryByQueue = new Map<string, number>();
 
-  constructor(tables: Tables, windowOf: (queue: string) => number) {
+  constructor(tables: Tables, windowOf: (queue: string) => number, rulesVersion: () => number) {
+    this.#rulesVersion = rulesVersion;
     this.#windowDurationOf = windowOf;
     tables.add(DEDUP_IDS_TABLE, this.#ids);
     this.#invalidatedUpToByQueue = tables.open('queues.forgotten', stringKey, { ...numberRow, since: 4 });
@@ -121,6 +127,21 @@ export class DedupWindow implements JobFeature {
     while (this.bytesOf(queue) > bytes_max && this.#removeExpiredFrom(queue, time, addedCount) > 0);
     // This store never evicts bodies, so this call only discards the prefetch credit that the removals earned.
     this.#ids.prefetch(1);
+  }
+
+  /** Before `RULES_V10`, only new IDs displace the expired ones, which an idle shard can therefore never erase. */
+  deadline(): number {
+    const expiresAt = lowestKeyElement(this.#queuesByExpiry);
+    if (expiresAt === Number.POSITIVE_INFINITY || this.#rulesVersion() < RULES_V10) return Number.POSITIVE_INFINITY;
+    return Math.ceil(expiresAt / REMOVAL_INTERVAL_MS) * REMOVAL_INTERVAL_MS;
+  }
+
+  advance(at: Instant): void {
+    for (let count = 0; count < TIMERS_PER_ENTRY_MAX && this.deadline() <= at.time && hasBudget(at, count); ) {
+      const [[, queue]] = this.#queuesByExpiry.first() as [readonly [number, string], null];
+      count += Math.max(1, this.#removeExpiredFrom(queue, at.time, TIMERS_PER_ENTRY_MAX - count));
+      this.#ids.prefetch(1);
+    }
   }
 
   removeForMessage(queue: string, id: number): void {

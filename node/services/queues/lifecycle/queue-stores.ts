@@ -96,7 +96,11 @@ export abstract class QueueStores {
     this.restores = new RestoreMarks(tables, messages);
     this.chunks = new JobChunks(tables, limits);
     this.recurringDedupIds = new RecurringDedupIds(tables);
-    this.dedupWindow = new DedupWindow(tables, (queue) => this.settings.get(queue).dedup_window_ms);
+    this.dedupWindow = new DedupWindow(
+      tables,
+      (queue) => this.settings.get(queue).dedup_window_ms,
+      () => this.rules.version,
+    );
     this.quarantine = new PoisonQuarantine(tables);
     this.ids = new MessageIds(tables);
     this.deliveryNumbers = new DeliveryNumbers(tables);
