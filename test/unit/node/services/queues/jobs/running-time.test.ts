@@ -78,6 +78,21 @@ for (const [kind, expire_ms] of [
       expect([runningTime(), readJob(replica)?.started]).to.deep.equal([5, 1_700_000_020_100]);
     });
 
+    it('restarts with a redelivery after the visibility timeout, also in a checkpoint', () => {
+      const { replica, consume, ask, tables, runningTime } = setUpShard(expire_ms);
+      consume(WORKER_A);
+      ask(WORKER_A, 'queue.extend', [1, 1, 100, false]);
+      replica.advance(5000);
+      expect(runningTime()).to.equal(undefined);
+      consume(WORKER_B);
+      replica.advance(5);
+      const restored = new TestReplica(createShardMachine('s0'));
+      loadRows(rowsOf(tables), restored.machine);
+      restored.machine.onRestored(replica.time);
+      restored.time = replica.time;
+      expect([runningTime(), readJob(restored)?.running_ms]).to.deep.equal([5, 5]);
+    });
+
     it('leaves the expiry of a returned job as it was', () => {
       const { replica, consume, ask } = setUpShard(expire_ms);
       consume(WORKER_A);
