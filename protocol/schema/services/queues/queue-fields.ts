@@ -20,6 +20,7 @@ import {
 import {
   cliNameOf,
   formatSetting,
+  isSettingDisabled,
   POSITIONAL_SETTINGS,
   type QueueSettingsChange,
   SETTING_ENTRIES,
@@ -140,7 +141,9 @@ export const BLOCKED_COUNT_NOTE =
 export function formatSettings(change: QueueSettingsChange, queue: string): string {
   const assignments = SETTING_ENTRIES.map(([name, setting]) => {
     const value = change[name];
-    return value === undefined ? '' : ` ${cliNameOf(name)}=${formatSetting(setting, value)}`;
+    if (value === undefined) return '';
+    const isUnlimited = name === 'concurrency' && isSettingDisabled(setting, value);
+    return ` ${cliNameOf(name)}=${isUnlimited ? 'unlimited' : formatSetting(setting, value)}`;
   });
   return `${queuePrefix(queue)}set${assignments.join('')}`;
 }

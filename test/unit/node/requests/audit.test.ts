@@ -155,6 +155,18 @@ describe('the audit log', () => {
     ]);
   });
 
+  it("describes a queue's deletion and the reset of its concurrency in words", () => {
+    for (const envelope of [
+      createEnvelope('queue.empty', [0], 'jobs'),
+      createEnvelope('queue.configure', [[['concurrency', 1_000_000]]], 'jobs'),
+    ])
+      audit.watchCommand(AUDITED_CLIENT, envelope).respond(SUCCESS_RESPONSE);
+    expect(lines.map(({ detail }) => detail)).to.deep.equal([
+      'jobs: delete the queue with all its jobs',
+      'jobs: set concurrency=unlimited',
+    ]);
+  });
+
   it('logs a retried command once', () => {
     for (const response of [createFailure('NOT_LEADER', true), SUCCESS_RESPONSE, SUCCESS_RESPONSE])
       audit.watchCommand(AUDITED_CLIENT, createEnvelope('queue.clear', ['dead', 0], 'jobs')).respond(response);
