@@ -497,6 +497,8 @@ export class ConcordError extends Error {
     if (this.definite && certificateHint !== undefined) return certificateHint;
     if (this.details['load_timeout_ms'] !== undefined)
       return 'Check the data source that the load function queries, or raise `load_timeout_ms`.';
+    if (this.details['restoring'] === true)
+      return 'If no restore is running and you do not need the data of the backup, cancel the restore: delete the queue.';
     if (this.details['other_lock'] !== undefined)
       return 'If this call is nested in another lock, pass the outer `lock.context` as `context`, so that the cluster detects a deadlock, or pass all names to one `withLock()`. Otherwise retry.';
     // Override the hint in `CODES`, which assumes an unknown outcome. A retry after INTERNAL would hit the bug again.

@@ -61,7 +61,7 @@ function isForbidden(page: PromiseSettledResult<unknown>): boolean {
 }
 
 /** A listing has no counters for rates, and no client names. */
-function toQueueState({ name, counts, workers, settings, paused_ms }: ListedQueue): QueueState {
+function toQueueState({ name, counts, workers, settings, paused_ms, restoring }: ListedQueue): QueueState {
   const cause = settings.paused || paused_ms > 0 ? ({ cause: 'paused' } as const) : {};
   return {
     name,
@@ -71,6 +71,6 @@ function toQueueState({ name, counts, workers, settings, paused_ms }: ListedQueu
     left: 0,
     workers,
     clients: [],
-    ...cause,
+    ...(restoring ? { cause: 'restoring' } : cause),
   };
 }

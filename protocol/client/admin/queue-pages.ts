@@ -1,5 +1,6 @@
 /** Reads one shard's queues a page at a time, for listings that must survive an unavailable shard. */
 import type { ResultOf } from '../../schema/operations.js';
+import { RESTORING_PAUSE_MS } from '../../schema/services/queues/queue-core.js';
 import { fromPositional } from '../../schema/services/queues/queue-settings.js';
 import type { CallOptions, Cluster } from '../types.js';
 
@@ -20,6 +21,7 @@ export async function readQueuePage(
   return (value as ResultOf<'queue.list'>).map((row) => {
     const [name, ready, delayed, taken, dead, oldest_ms, workers, settings, blocked = 0, limits] = row;
     const [rate = 0, rate_period_ms = 0, group_rate = 0, group_rate_period_ms = 0, paused_ms = 0] = limits ?? [];
+    const isRestoring = paused_ms === RESTORING_PAUSE_MS;
     return {
       name,
       counts: { ready, delayed: delayed - blocked, blocked, taken, dead },
@@ -27,7 +29,8 @@ export async function readQueuePage(
       workers,
       settings: fromPositional(settings),
       rates: { rate, rate_period_ms, group_rate, group_rate_period_ms },
-      paused_ms,
+      paused_ms: isRestoring ? 0 : paused_ms,
+      ...(isRestoring && { restoring: true }),
     };
   });
 }

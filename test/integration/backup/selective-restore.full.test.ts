@@ -78,10 +78,12 @@ describe('concord restore', function () {
     await client.files.put('changed', Buffer.from('2'));
     await resultOf('concord queue "pages{r}" delete --yes');
     const refusals = {
-      '--queue busy': /queue busy has jobs/,
-      '--queue "pages{r}"': /queue pages\{r\} shares a flow with queue total\{r\}, which is not selected/,
-      '--key changed --file changed': /key changed has another value; file changed has other contents/,
-      '--queue typo': /no name that matches --queue typo/,
+      '--queue busy': /queue busy has jobs.* If an earlier restore has completed/,
+      '--queue "pages{r}"':
+        /queue pages\{r\} shares a flow with queue total\{r\}, which is not selected. Nothing was restored. Select all queues[^`]*$/,
+      '--key changed --file changed':
+        /key changed has another value; file changed has other contents.* restored. Leave out a key.* Leave out a file/,
+      '--queue typo': /no name that matches --queue typo.* Quote a pattern/,
     };
     for (const [flags, message] of Object.entries(refusals)) {
       const { code, err } = await run(`concord restore refused.backup --key deleted ${flags}`);
@@ -89,6 +91,7 @@ describe('concord restore', function () {
     }
     expect(await client.cache().get('deleted')).to.equal(undefined);
     expect(await run('concord restore refused.backup')).to.include({ code: 2 });
+    expect((await run('concord restore refused.backup --queue *')).err).to.contain('Quote a pattern');
     const truncated = await run('head -c 900 refused.backup > cut; concord restore cut --key deleted');
     expect(truncated.err).to.match(/cut does not restore: the backup is truncated/);
   });
@@ -109,9 +112,13 @@ describe('concord restore', function () {
     killed.kill('SIGKILL');
     await once(killed, 'exit');
     expect([(await queue.why()).cause, await queue.dequeue()]).to.deep.equal(['restoring', undefined]);
+    expect((await run('concord queues')).out).to.match(/ restoring\n(.*\n)*many .* (true|yes)\n/);
+    expect((await run('concord produce many 1')).err).to.match(/WRONG_STATE.* delete the queue\.\n$/);
     await until('the child has deleted its copy', () => readdirSync(TMPDIR, { recursive: true }).length === 1);
     expect(await resultOf('concord restore many.backup --queue many')).to.include({ queues: 1, jobs: 30_001 });
     expect([await queue.size(), (await queue.dequeue())?.body]).to.deep.equal([30_001, 0]);
+    expect(await resultOf('concord queues many')).to.have.nested.property('[0].pausedFor', null);
+    expect((await run('concord queues')).out).not.to.contain('restoring');
     expect((await queue.get(id))?.body === large).to.equal(true);
   });
 

@@ -27,7 +27,7 @@ export const QUEUE_COLLECTION: Collection = {
   },
 };
 
-function toItem({ name: queue, counts, workers, settings, paused_ms }: ListedQueue): ListItem {
+function toItem({ name: queue, counts, workers, settings, paused_ms, restoring }: ListedQueue): ListItem {
   const isPaused = settings.paused || paused_ms > 0;
   const { ready, delayed, blocked, taken, dead } = counts;
   return {
@@ -38,7 +38,7 @@ function toItem({ name: queue, counts, workers, settings, paused_ms }: ListedQue
       ...[ready, delayed, blocked, taken].map(formatCount),
       dead === 0 ? '0' : { text: `${formatCount(dead)}!`, tone: 'warn' },
       formatCount(workers),
-      isPaused ? { text: 'paused', tone: 'warn' } : '',
+      restoring || isPaused ? { text: restoring ? 'restoring' : 'paused', tone: 'warn' } : '',
     ],
     ranks: counts,
     actions: [isPaused ? 'resume' : 'pause'],

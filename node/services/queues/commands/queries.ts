@@ -2,6 +2,7 @@
 
 import { encode } from '../../../../protocol/encoding/codec.js';
 import type { FieldsOf } from '../../../../protocol/schema/operations.js';
+import { RESTORING_PAUSE_MS } from '../../../../protocol/schema/services/queues/queue-core.js';
 import {
   isFinalEvent,
   LEGACY_STATES,
@@ -262,13 +263,15 @@ export function blockedCountField(lifecycle: MessageLifecycle, name: string, { r
 
 /** The rate limits and the timed pause in a row of `queue.list`. Omitted if the queue has neither. */
 function rateLimitsField(
-  { settings, rates, queueThrottles }: MessageLifecycle,
+  { settings, rates, queueThrottles, restores }: MessageLifecycle,
   name: string,
   now: Instant,
 ): number[][] {
   const { rate_period_ms, group_rate, group_rate_period_ms } = settings.get(name);
   const rate = rates.rateOf(name);
-  const { paused_ms } = queueThrottles.remaining(name, now.date);
+  const paused_ms = restores.isRestoring(name)
+    ? RESTORING_PAUSE_MS
+    : queueThrottles.remaining(name, now.date).paused_ms;
   if (now.rulesVersion < RULES_V4 || rate + group_rate + paused_ms === 0) return [];
   return [[rate, rate_period_ms, group_rate, group_rate_period_ms, paused_ms]];
 }

@@ -38,6 +38,9 @@ const SETTINGS_HELP_TEXT = SETTING_ENTRIES.map(([name, setting]) => {
   return `\`${name}\`: ${setting.help} (${off}default: ${setting.default}).`;
 }).join(' ');
 
+/** The pause that `queue.list` reports for a queue that is being restored, so that older clients show it as paused. */
+export const RESTORING_PAUSE_MS = Number.MAX_SAFE_INTEGER;
+
 const BLOCKED = param('blocked', u32, 'the number of blocked messages', { default: 0, since: 4 });
 const NAMED_SUMMARY = [param('name', name, 'the name of the queue'), ...QUEUE_SUMMARY_FIELDS, BLOCKED] as const;
 const UNTHROTTLED_QUEUE = params(...NAMED_SUMMARY);
@@ -61,7 +64,7 @@ const LIST_QUEUES = read(31, {
   needs: READ_ALL_ACCESS,
   argument: params(param('glob', name, 'the pattern that the names must match'), ...NAME_PAGE),
   result: list(LISTED_QUEUE, batchLimit.value),
-  description: `Lists the queues of one shard in name order. Result: one row per queue. ${BLOCKED_COUNT_NOTE} If the queue has a rate limit or a timed pause, \`blocked\` is followed by \`[rate, rate_period_ms, group_rate, group_rate_period_ms, ms until the pause ends]\`.`,
+  description: `Lists the queues of one shard in name order. Result: one row per queue. ${BLOCKED_COUNT_NOTE} If the queue has a rate limit or a timed pause, \`blocked\` is followed by \`[rate, rate_period_ms, group_rate, group_rate_period_ms, ms until the pause ends]\`. A queue that is being restored reports a pause of 2^53 - 1 ms.`,
   text: ({ glob }) => `queues ${glob}`,
 });
 
@@ -237,7 +240,7 @@ export const CORE_OPERATIONS = {
     result: bulkResult,
     description:
       'Removes the messages of a queue in all states, including those in flight. The cursor and the result are those of `queue.clear`.',
-    text: (_, queue) => `${queuePrefix(queue)}purge all`,
+    text: (_, queue) => `${queuePrefix(queue)}delete the queue with all its jobs`,
   }),
   'queue.discard': command(140, {
     since: 4,

@@ -15,13 +15,19 @@ import { FrameDecoder } from '../../../../protocol/wire/frame.js';
 import type { CommandCall, CommandOutcome } from '../../../connection/command-call.js';
 import { pluralize } from '../../../format/format.js';
 import { formatTable } from '../../../format/table.js';
-import { AdviceError, advice, suggest } from '../../../syntax/advice.js';
+import { AdviceError, advice, joinText, suggest, type Text } from '../../../syntax/advice.js';
 import { defineCommand } from '../define-command.js';
 import { type BackupChild, withBackupChild } from './backup-child.js';
 import { BackupError } from './backup-error.js';
 import { type PlannedName, SelectiveRestore, type SizedMessage } from './selective-restore.js';
 
 const LISTED_NAMES_MAX = 10;
+const REMEDIES = {
+  queue: advice`If an earlier restore has completed, the queue already has its data: check with ${suggest('peek NAME')}. Otherwise leave the queue out, or stop its producers and run ${suggest('queue NAME delete')}.`,
+  flow: 'Select all queues of a flow with --queue. If a flow has lost a part, delete its other queues first.',
+  key: advice`Leave out a key that has another value, or delete it with ${suggest('del KEY')}.`,
+  file: advice`Leave out a file that differs, or move it away with ${suggest('mv PATH NEW_PATH')}.`,
+};
 
 interface RestoreResult {
   readonly file: string;
@@ -58,6 +64,8 @@ export const RESTORE_COMMANDS = {
       'restore monday.backup --queue mail',
       'restore monday.backup --key "user:*" --file "avatars/*" --dry-run',
     ],
+    tooManyArgumentsMessage:
+      'too many arguments: restore takes one backup file, and one pattern per flag. Quote a pattern, or the shell expands it: --queue "*"',
     format: { description: 'what was restored; with --dry-run, also one row per name', text: formatResult },
     async run({ arguments: { file }, flags }, call): Promise<CommandOutcome<RestoreResult>> {
       const selection = { queue: flags.queue ?? [], key: flags.key ?? [], file: flags.file ?? [] };
@@ -106,16 +114,18 @@ async function restore(
   const restorer = new SelectiveRestore(cluster, call, messages);
   const plan: PlannedName[] = [];
   const problems: string[] = [];
+  const remedies = new Set<Text>();
   const counts = { queue: 0, key: 0, file: 0, jobs: 0, present: 0, kept: 0, refused: 0 };
   const summary = await restorer.plan((planned) => {
     const { kind, action, size, problem } = planned;
     counts[action === 'restore' || action === 'continue' ? kind : action]++;
     if (kind === 'queue' && action !== 'present') counts.jobs += size;
     if (problem !== undefined && problems.length < LISTED_NAMES_MAX) problems.push(problem);
+    if (problem !== undefined) remedies.add(REMEDIES[planned.breaksFlow ? 'flow' : kind]);
     if (isDryRun) plan.push(planned);
   });
   if (summary.unmatched.length > 0) throw unmatchedError(file, summary);
-  if (counts.refused > 0) throw refusalError(problems, counts.refused);
+  if (counts.refused > 0) throw refusalError(problems, counts.refused, [...remedies]);
   if (!isDryRun) {
     const flags = clipText(formatSelection(selection), SELECTION_LENGTH_MAX);
     await cluster.command('backup.restore', [summary.archive, flags], call.callOptions(undefined));
@@ -157,15 +167,15 @@ function unmatchedError(file: string, { unmatched, missing_shards }: ExportSumma
   return new BackupError(
     'NOT_FOUND',
     `${file} has no name that matches ${unmatched.join(', ')}${gap}. Nothing was restored`,
-    'To list the names of a kind, use the pattern "*" with --dry-run. The names of BullMQ queues have a prefix, by default {bull}.',
+    'Quote a pattern, or the shell replaces it with local file names. To list the names of a kind, use the pattern "*" with --dry-run. The names of BullMQ queues have a prefix, by default {bull}.',
   );
 }
 
-function refusalError(problems: readonly string[], count: number): ConcordError {
+function refusalError(problems: readonly string[], count: number, remedies: readonly Text[]): ConcordError {
   return new BackupError(
     'CONFLICT',
     `cannot restore without overwriting data or breaking a flow: ${listFirst(problems, count, '; ')}. Nothing was restored`,
-    advice`Select all queues of a flow. Leave out a name that has data, or delete that data first, as with ${suggest('queue NAME delete')}.`,
+    joinText(remedies, ' '),
     { count },
   );
 }

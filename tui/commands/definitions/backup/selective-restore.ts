@@ -34,6 +34,8 @@ export interface PlannedName {
   /** The number of jobs, or the size in bytes. */
   readonly size: number;
   readonly problem?: string;
+  /** Set if a flow is the reason for the refusal, rather than data in the cluster. */
+  readonly breaksFlow?: boolean;
 }
 
 export class SelectiveRestore {
@@ -117,7 +119,7 @@ export class SelectiveRestore {
         kind: 'queue',
         name,
         size: outline.jobs,
-        ...(problem ? { action: 'refused', problem } : { action }),
+        ...(problem ? { action: 'refused', problem, breaksFlow: !problems.has(name) } : { action }),
       });
     }
   }

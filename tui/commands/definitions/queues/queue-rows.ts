@@ -40,7 +40,10 @@ export async function listQueues(glob: string, call: CommandCall): Promise<Comma
       }),
     ),
   );
-  return listing.finish({ result: rows.flat().sort((a, b) => (a.queue < b.queue ? -1 : 1)) });
+  const result = rows.flat().sort((a, b) => (a.queue < b.queue ? -1 : 1));
+  // All rows of a table must have the same columns.
+  if (result.some(({ restoring }) => restoring)) for (const row of result) row.restoring ??= false;
+  return listing.finish({ result });
 }
 
 async function listShardQueues(group: string, glob: string, cluster: Cluster, options: CallOptions) {
@@ -56,20 +59,24 @@ async function listShardQueues(group: string, glob: string, cluster: Cluster, op
 type QueueListingRow = ReturnType<typeof toQueueRow>;
 type QueueRow = QueueListingRow & { readonly limitedFor: number | null; readonly completed: number };
 
-function toQueueRow({ name, counts, oldest_ms, workers, settings, rates, paused_ms }: ListedQueue, group: string) {
+function toQueueRow(
+  { name, counts, oldest_ms, workers, settings, rates, paused_ms, restoring }: ListedQueue,
+  group: string,
+) {
   return {
     ...{ queue: name, ...counts, oldest: oldest_ms, workers, group },
     settings: settingsToJson(settings, isSettingDisabled),
     ...formatRateLimits(rates),
     pausedFor: paused_ms || null,
+    ...(restoring && { restoring: restoring as boolean }),
   };
 }
 
 /** Omits the settings, which `queue <name>` shows, and the columns of rate limits and pauses that no queue has. */
 export function toScreenRows(rows: readonly QueueListingRow[]): object[] {
-  const screenRows = rows.map(({ settings, pausedFor, ...row }) => ({
+  const screenRows = rows.map(({ settings, pausedFor, restoring, ...row }) => ({
     ...row,
-    paused: settings['paused'] ? 'yes' : pausedFor && formatDuration(pausedFor),
+    paused: restoring ? 'restoring' : settings['paused'] ? 'yes' : pausedFor && formatDuration(pausedFor),
   }));
   return omitUsualColumns(screenRows, { rate: null, groupRate: null, paused: null });
 }
