@@ -27,7 +27,7 @@ await Promise.all([
     outdir: OUT,
     outbase: 'test',
     platform: 'node',
-    target: 'node20',
+    target: 'node26',
     sourcemap: true,
     sourcesContent: false,
     logLevel: 'warning',

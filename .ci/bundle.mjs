@@ -164,7 +164,7 @@ async function bundle(program, options) {
     entryPoints: [program],
     bundle: true,
     platform: 'node',
-    target: 'node20',
+    target: 'node26',
     external: EXTERNAL,
     // Omits React's development code. Without a bundle, tui/screen/env.ts has the same effect.
     define: { 'process.env.NODE_ENV': '"production"' },

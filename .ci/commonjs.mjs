@@ -97,7 +97,7 @@ async function bundle(entry, plugins) {
     packages: 'external',
     platform: 'node',
     format: 'cjs',
-    target: 'node20',
+    target: 'node26',
     // library-version.js then uses `__filename`.
     define: { 'import.meta.url': 'undefined' },
     write: false,

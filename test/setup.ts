@@ -1,6 +1,6 @@
 /** Global mocha setup: isolates the environment, enables source maps, and makes an unhandled rejection fail a test. */
 import { config } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { isolateEnvironment } from './support/isolated-environment.js';
 import { printOmissions } from './support/omitted-tests.js';
 

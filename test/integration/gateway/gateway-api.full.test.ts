@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { Worker } from 'bullmq';
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { createBullMQBackend } from '../../../protocol/client/adapters/bullmq.js';
 import { CHUNK_BYTES } from '../../../protocol/client/files/chunks.js';
 import { GATEWAY_LIMITS } from '../../../tui/tools/gateway/limits.js';

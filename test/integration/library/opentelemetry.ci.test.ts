@@ -8,7 +8,7 @@ import {
   InMemorySpanExporter,
   type ReadableSpan,
   SimpleSpanProcessor,
-} from '@opentelemetry/sdk-trace-base';
+} from '@opentelemetry/sdk-trace';
 import { expect } from 'chai';
 import type { Cluster, Handler, Message } from '../../../protocol/client/index.js';
 import { startTestCluster, type TestCluster } from '../../../tui/testing.js';
@@ -20,7 +20,7 @@ import { until } from '../../support/until.js';
 const workerSource = (address: string) => `
 const require = module.constructor.createRequire(${JSON.stringify(join(projectRoot(), 'package.json'))});
 const api = require('@opentelemetry/api');
-const sdk = require('@opentelemetry/sdk-trace-base');
+const sdk = require('@opentelemetry/sdk-trace');
 const exporter = new sdk.InMemorySpanExporter();
 api.trace.setGlobalTracerProvider(new sdk.BasicTracerProvider({ spanProcessors: [new sdk.SimpleSpanProcessor(exporter)] }));
 api.context.setGlobalContextManager(new (require('@opentelemetry/context-async-hooks').AsyncLocalStorageContextManager)());

@@ -2,7 +2,7 @@
  * Generates histories that are linearizable by construction: an atomic object runs each call between its invocation and
  * its return.
  */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   type HistoryOperation,
   HistoryRecorder,

@@ -1,5 +1,5 @@
 /** Helpers for tests of the placement planner: shard layouts, membership changes and measurements. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { planPlacements, type ShardPlacement } from '../../../node/shards/plan.js';
 
 export type ShardLayout = readonly ShardPlacement[];

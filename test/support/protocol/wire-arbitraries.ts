@@ -1,5 +1,5 @@
 /** Generators for property tests of the wire protocol: encodable values, and complete messages of the schema. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { Field } from '../../../protocol/encoding/fields.js';
 import { MESSAGES, type MessageName, type WireMessage } from '../../../protocol/wire/messages.js';

@@ -1,6 +1,6 @@
 /** A model test of `RaftLog`: applies each command to both the log and a plain array, and checks that they agree. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { decodeEntryBatch, type EntryBatch, forEachEntry, lastIndexOf } from '../../../node/raft/entry-batch.js';
 import { RaftLog } from '../../../node/raft/raft-log.js';
 import { entryBatch } from './raft-harness.js';

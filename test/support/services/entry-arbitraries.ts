@@ -1,5 +1,5 @@
 /** fast-check generators for log entries: well-formed entries, corrupt entries and random bytes. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   ENTRY_KINDS,
   encodeCommandEntry,

@@ -2,7 +2,7 @@
  * Generates random log entries for the locks and semaphores of the coordination group, biased so that most have an
  * effect.
  */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { encodeCommandEntry, encodeExpireEntry, encodeTickEntry } from '../../../node/engine/log-entries.js';
 import type { ArgumentOf, OperationName } from '../../../protocol/schema/operations.js';
 import { openSessionEntry } from './entry-arbitraries.js';

@@ -1,7 +1,7 @@
 /**
  * Generates random log entries for the cluster map. Most have an effect; the others are stale or name unknown nodes.
  */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   encodeBootstrapEntry,
   encodeCommandEntry,

@@ -1,7 +1,7 @@
 /**
  * Helpers for state machine tests: a replica that applies one entry at a time, encoded as clients and leaders would.
  */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 
 import { encodeCommandEntry, encodeFirstCommandEntry, encodeTickEntry } from '../../../node/engine/log-entries.js';
 import type { Outcome, ReadStep } from '../../../node/engine/service.js';

@@ -1,6 +1,6 @@
 /** The contract test suite that both the real and the simulated state store must pass. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { Callback } from '../../../node/environment/environment.js';
 import { ROW_KEY_BYTES_MAX, RowPacker } from '../../../node/environment/packed-rows.js';
 import type {

@@ -3,7 +3,7 @@
  * brute-force search on small histories.
  */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { checkLinearizable } from '../../simulation/checkers/history/check.js';
 import {
   type HistoryOperation,

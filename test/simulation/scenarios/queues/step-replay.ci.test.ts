@@ -1,6 +1,6 @@
 /** Generates handlers from steps, sleeps, loops, `try`, `Promise.all` and `Promise.race`, and checks their replays. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { Cluster, Task } from '../../../../protocol/client/types.js';
 import type { SimulatedCluster } from '../../cluster/cluster.js';
 import { startCluster } from '../scenario-helpers.js';

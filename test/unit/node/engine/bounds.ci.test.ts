@@ -3,7 +3,7 @@
  */
 
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { compileFastValidator } from '../../../../node/engine/fast-validator.js';
 import { keyPrefixOf } from '../../../../node/engine/tables/checkpoint-view.js';
 import { stringKey } from '../../../../node/engine/tables/table-keys.js';

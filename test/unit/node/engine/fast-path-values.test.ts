@@ -1,6 +1,6 @@
 /** Tests that the hand-written value encoders and decoders agree with the general codec. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { decodeEnqueue, decodeWait, writeInteger, writeMessage } from '../../../../node/engine/fast-codec.js';
 import { decode, encode } from '../../../../protocol/encoding/codec.js';
 import { anyValue } from '../../../support/services/test-replica.js';

@@ -1,7 +1,7 @@
 /** Tests fencing with real locks: a holder's token is never rejected, and a request with a stale token gets no lock. */
 
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { encodeExpireEntry, encodeTokenFloorEntry } from '../../../../node/engine/log-entries.js';
 import { RULES_V9 } from '../../../../node/engine/rules.js';
 import { type HeldTokenView, PrunePlanner } from '../../../../node/leader/fence-pruner.js';

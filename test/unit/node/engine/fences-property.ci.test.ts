@@ -1,6 +1,6 @@
 /** Property test of fencing: a holder that fences its reads and writes never overwrites a later holder's update. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { encodeTokenFloorEntry } from '../../../../node/engine/log-entries.js';
 import { createShardMachine } from '../../../../node/state-machine/create-machines.js';
 import { decode } from '../../../../protocol/encoding/codec.js';

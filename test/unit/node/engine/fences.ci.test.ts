@@ -1,6 +1,6 @@
 /** Tests fencing in a Raft group: a stale token is rejected for writes, reads and commands that are already waiting. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { FencingTokens, PRUNED_TOKENS_MAX } from '../../../../node/engine/fences.js';
 import {
   ENTRY_KINDS,

@@ -3,7 +3,7 @@
  */
 import { serialize } from 'node:v8';
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { CANCELLED, LANE_LIMITS, type LaneLimits, type LaneState, Lanes } from '../../../../node/engine/lanes.js';
 import { ResponseCache } from '../../../../node/engine/response-cache.js';
 import { RULES_V3, RULES_V4 } from '../../../../node/engine/rules.js';

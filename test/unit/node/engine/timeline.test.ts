@@ -1,6 +1,6 @@
 /** Tests a Raft group's wall-clock timeline, which follows the clocks of a majority and never runs backwards. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { encodeTickEntry, encodeTimestampEntry } from '../../../../node/engine/log-entries.js';
 import { Tables } from '../../../../node/engine/tables/tables.js';
 import { WallClockTimeline } from '../../../../node/engine/timeline.js';

@@ -1,6 +1,6 @@
 /** Tests that packed rows round-trip, and that truncated input is rejected. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { forEachPackedRow, ROW_KEY_BYTES_MAX, RowPacker } from '../../../../node/environment/packed-rows.js';
 
 type HexRow = readonly [key: string, value: string | null];

@@ -1,7 +1,7 @@
 /** Tests the chunk store of a node: a chunk reported as durable survives crashes, power failures and disk errors. */
 import { dirname } from 'node:path';
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { ChunkLocation } from '../../../../node/files/chunk-index.js';
 import { ChunkStore } from '../../../../node/files/chunk-store.js';
 import { matchesChunkHash } from '../../../../node/files/chunks.js';

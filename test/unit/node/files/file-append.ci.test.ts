@@ -1,6 +1,6 @@
 /** Tests that a server-side append produces the same chunks and hashes as uploading the whole file again. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { Appender } from '../../../../node/files/appender.js';
 import { CHUNK_BYTES } from '../../../../node/files/chunks.js';
 import { IncrementalHashes } from '../../../../node/files/incremental-hashes.js';

@@ -4,7 +4,7 @@
  */
 import { expect } from 'chai';
 import { Cron } from 'croner';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { matchesGlob } from '../../../../node/engine/glob.js';
 import { decodeEntry, encodeTimestampEntry } from '../../../../node/engine/log-entries.js';
 import { CronPlanner } from '../../../../node/leader/cron-planner.js';

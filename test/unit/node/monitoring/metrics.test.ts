@@ -1,6 +1,6 @@
 /** Tests the metrics registry: the series that it reports, name patterns, paging, and leadership counters. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { createNameMatcher, MetricsRegistry } from '../../../../node/monitoring/metrics.js';
 import { ElectionCounts } from '../../../../node/stats/election-counts.js';
 import { REQUEST_OUTCOMES, RequestCounts } from '../../../../node/stats/request-counts.js';

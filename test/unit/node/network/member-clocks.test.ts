@@ -1,6 +1,6 @@
 /** Tests how members agree on the wall-clock time if some of their clocks are wrong. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { MemberClocks } from '../../../../node/network/member-clocks.js';
 import { quorumTime } from '../../../../node/raft/quorum.js';
 import type { Configuration } from '../../../../node/raft/types.js';

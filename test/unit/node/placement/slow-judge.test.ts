@@ -1,6 +1,6 @@
 /** Tests the judge of slow members on generated latency reports. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { type JudgedMember, SlowJudge } from '../../../../node/placement/slow-judge.js';
 import type { Slowness } from '../../../../protocol/schema/node-state.js';
 

@@ -1,6 +1,6 @@
 /** Tests the binary encoding of entry batches, which is the same in the Raft log on disk and in append messages. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   decodeEntryBatch,
   type EntryBatch,

@@ -1,6 +1,6 @@
 /** Tests how a Raft follower accepts, truncates and acknowledges entries. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { encodeConfiguration } from '../../../../node/raft/configuration.js';
 import { type EntryBatch, EntryBatchError, encodeEntryBatch } from '../../../../node/raft/entry-batch.js';
 import { CONFIGURATION_ENTRY, InvariantError, LostEntriesError, NOOP_ENTRY } from '../../../../node/raft/types.js';

@@ -1,6 +1,6 @@
 /** Tests `RaftLog`, partly by comparing it with a plain array of entries under random operations. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   decodeEntryBatch,
   type EntryBatch,

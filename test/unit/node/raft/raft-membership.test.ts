@@ -1,6 +1,6 @@
 /** Tests how a Raft leader changes the membership of its group (Raft thesis, chapter 4), one rule per test. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { nextConfiguration } from '../../../../node/raft/membership.js';
 import type { Configuration, Members, NodeId } from '../../../../node/raft/types.js';
 import { RaftCluster } from '../../../support/raft/raft-cluster.js';

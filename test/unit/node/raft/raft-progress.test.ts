@@ -1,6 +1,6 @@
 /** Tests `FollowerProgress`, a Raft leader's replication state for one follower. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { FollowerProgress } from '../../../../node/raft/progress.js';
 
 const probingProgress = (next = 1) => new FollowerProgress(next, 0, true);

@@ -1,6 +1,6 @@
 /** Tests quorum calculations for simple and joint Raft configurations. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { allMembers, isQuorum, isVoter, quorumValue, tallyVotes } from '../../../../node/raft/quorum.js';
 import type { Configuration } from '../../../../node/raft/types.js';
 

@@ -1,6 +1,6 @@
 /** Tests the ring buffers that replace high-churn maps: a link's pending requests, and the waiters by log index. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { IndexQueue } from '../../../../node/replicas/index-queue.js';
 import { RequestTable } from '../../../../protocol/client/links/request-table.js';
 

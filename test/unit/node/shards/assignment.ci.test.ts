@@ -3,7 +3,7 @@
  * brute-force search.
  */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { assignReplicas, type CandidateNode } from '../../../../node/shards/assignment.js';
 
 const NODE_IDS = ['a', 'b', 'c', 'd'];

@@ -1,6 +1,6 @@
 /** Tests that the explanation of where a name is placed matches the actual placement decision. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { explainPlacement } from '../../../../node/shards/explain.js';
 import { createHashRing, nodesAfter } from '../../../../node/shards/hash-ring.js';
 import { anyNodes, bootstrapLayout, NINE_NODES, planLayout } from '../../../support/node/placement-helpers.js';

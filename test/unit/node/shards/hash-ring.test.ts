@@ -1,6 +1,6 @@
 /** Tests that the consistent-hash ring is deterministic, balanced, and stable when nodes join or leave. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { createHashRing, nodesAfter, ringPositionOf } from '../../../../node/shards/hash-ring.js';
 import { anyNodes, NINE_NODES } from '../../../support/node/placement-helpers.js';
 

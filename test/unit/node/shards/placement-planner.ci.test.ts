@@ -1,6 +1,6 @@
 /** Tests the shard placement planner: enough replicas, an even distribution, and no unnecessary moves. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { planPlacements } from '../../../../node/shards/plan.js';
 import {
   anyLayout,

@@ -3,7 +3,7 @@
  * factors.
  */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { assignReplicas, zoneLimitOf } from '../../../../node/shards/assignment.js';
 import { explainPlacement } from '../../../../node/shards/explain.js';
 import { planPlacements } from '../../../../node/shards/plan.js';

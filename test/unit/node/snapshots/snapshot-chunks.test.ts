@@ -1,6 +1,6 @@
 /** Tests splitting a snapshot's rows into chunks for another member, and reassembling them. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { forEachPackedRow } from '../../../../node/environment/packed-rows.js';
 import type { RowReader, StoredRow } from '../../../../node/environment/state-store.js';
 import { RowAssembler, SnapshotChunker } from '../../../../node/snapshots/chunks.js';

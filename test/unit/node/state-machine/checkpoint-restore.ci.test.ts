@@ -3,7 +3,7 @@
  * at random points, and are written in slices while entries continue to be applied.
  */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   encodeCommandEntry,
   encodeFirstCommandEntry,

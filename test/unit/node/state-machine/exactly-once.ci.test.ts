@@ -1,6 +1,6 @@
 /** Property test of exactly-once execution while clients randomly retry, reorder, cancel and confirm commands. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { createShardMachine } from '../../../../node/state-machine/create-machines.js';
 import type { ApplyResult } from '../../../../node/state-machine/group-machine.js';
 import { encodedValue, responseOf, TestReplica } from '../../../support/services/test-replica.js';

@@ -1,6 +1,6 @@
 /** Tests the text descriptions of log entries, which must be one short line without terminal control characters. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   decodeEntry,
   encodeBootstrapEntry,

@@ -1,6 +1,6 @@
 /** Tests that the same entries, valid or malformed, bring all replicas to the same state. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { encodeSweepEntry } from '../../../../node/engine/log-entries.js';
 import { Tables } from '../../../../node/engine/tables/tables.js';
 import { createCoordinationMachine, createShardMachine } from '../../../../node/state-machine/create-machines.js';

@@ -1,6 +1,6 @@
 /** Tests a node's histograms: approximate quantiles, and exact counts, sums and buckets. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { DurationHistogram, Histogram } from '../../../../protocol/util/histogram.js';
 
 /** Generates lists of integer samples of every magnitude. */

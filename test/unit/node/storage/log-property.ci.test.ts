@@ -3,7 +3,7 @@
  * failures.
  */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { parseSegmentName } from '../../../../node/storage/segment.js';
 import type { LogStartRecord } from '../../../../node/storage/write-ahead-log.js';
 import { entryBatch, LogFixture, parseBatchHeader, type TestEntryBatch } from '../../../support/storage/log-fixture.js';

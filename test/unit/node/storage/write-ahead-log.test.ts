@@ -3,7 +3,7 @@ import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { createRealEnvironment } from '../../../../node/startup/real-environment.js';
 import { parseSegmentName } from '../../../../node/storage/segment.js';
 import {

@@ -3,7 +3,7 @@
  * decoded, and any other body is returned as raw bytes.
  */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { decodeBody, decodePlainBody } from '../../../../protocol/encoding/body-value.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { arbitraryValue } from '../../../support/protocol/wire-arbitraries.js';

@@ -3,7 +3,7 @@
  */
 import { runInNewContext } from 'node:vm';
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import msgpack from 'msgpack-lite';
 import { checkEncodable, decode, encode, encodeBorrowed } from '../../../../protocol/encoding/codec.js';
 import { ConcordError } from '../../../../protocol/errors.js';

@@ -1,6 +1,6 @@
 /** Tests MessagePack validation: accepted input always decodes, and harmful input never reaches the decoder. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import msgpack from 'msgpack-lite';
 import { decode } from '../../../../protocol/encoding/codec.js';
 import { ConcordError } from '../../../../protocol/errors.js';

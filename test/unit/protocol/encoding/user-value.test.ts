@@ -1,7 +1,7 @@
 /** Tests the MessagePack encoding of user values: JSON semantics, Dates and rejected types. */
 import { runInNewContext } from 'node:vm';
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { decodeBody } from '../../../../protocol/encoding/body-value.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { copyAsStored, encodeValue } from '../../../../protocol/encoding/user-value.js';

@@ -1,6 +1,6 @@
 /** Tests which messages each role can send on a connection, and that arbitrary input closes it gracefully. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { FrameWriter } from '../../../../protocol/wire/frame.js';
 import { MESSAGES, messageToArray } from '../../../../protocol/wire/messages.js';

@@ -1,6 +1,6 @@
 /** Tests that the hand-written envelope encoder and decoder match the general MessagePack codec byte for byte. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import msgpack from 'msgpack-lite';
 import { decode, encode } from '../../../../protocol/encoding/codec.js';
 import { FieldError, tuple, u32 } from '../../../../protocol/encoding/fields.js';

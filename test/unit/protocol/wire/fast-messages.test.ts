@@ -2,7 +2,7 @@
  * Tests that the hand-written encoding of commands, appends and their replies matches the general codec and the schema.
  */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { decode } from '../../../../protocol/encoding/codec.js';
 import { ConcordError } from '../../../../protocol/errors.js';
 import { LIMITS } from '../../../../protocol/limits.js';

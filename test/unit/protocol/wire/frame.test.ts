@@ -3,7 +3,7 @@
  * buffers are never overwritten.
  */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { ConcordError } from '../../../../protocol/errors.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import { FrameDecoder, FrameWriter } from '../../../../protocol/wire/frame.js';

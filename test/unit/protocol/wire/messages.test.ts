@@ -2,7 +2,7 @@
  * Tests the protocol's message schema: every message round-trips through its encoding, and invalid input is rejected.
  */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { clipText, FieldError } from '../../../../protocol/encoding/fields.js';
 import { ConcordError } from '../../../../protocol/errors.js';

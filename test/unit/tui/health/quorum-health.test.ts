@@ -1,6 +1,6 @@
 /** Tests a Raft group's quorum health against every single failure, including groups with voters under repair. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { computeQuorumHealth, type VoterStatus } from '../../../../tui/health/quorum-health.js';
 
 /**

@@ -1,7 +1,7 @@
 /** Tests what the TUI shows at each size, with golden files and invariants of every frame. */
 import '../../../../tui/screen/env.js';
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { CacheLine } from '../../../../protocol/schema/node-state.js';
 import type { PanelName } from '../../../../tui/screen/state/screen-state.js';
 import { cursorPosition } from '../../../../tui/screen/view/console-rows.js';

@@ -2,7 +2,7 @@
 import { EventEmitter } from 'node:events';
 import xterm from '@xterm/headless';
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { type TerminalOutput, TtyFrameWriter } from '../../../../tui/terminal/frame-writer.js';
 import { FakeClock } from '../../../support/tui/fake-clock.js';
 

@@ -1,6 +1,6 @@
 /** Tests the keyboard input tokenizer, with input split at any byte, and the key bindings. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { findKeyAction, formatKey, KEY_BINDINGS } from '../../../../tui/screen/state/key-bindings.js';
 import type { KeyEvent } from '../../../../tui/terminal/key-event.js';
 import { PASTE_BYTES_MAX, TtyKeyReader } from '../../../../tui/terminal/key-reader.js';

@@ -1,6 +1,6 @@
 /** Tests that untrusted text cannot control the terminal, and that all text has a known display width. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { initialScreenState } from '../../../../tui/screen/state/screen-state.js';
 import { promptRow } from '../../../../tui/screen/view/prompt-row.js';
 import { fitRow, rowWidth, span } from '../../../../tui/screen/view/row.js';

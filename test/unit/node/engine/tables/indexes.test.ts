@@ -1,6 +1,6 @@
 /** Tests that what a table declares as derived from its rows always equals what the rows imply. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   indexBy,
   maintainCounts,

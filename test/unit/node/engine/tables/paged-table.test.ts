@@ -1,6 +1,6 @@
 /** Tests that a table whose rows stay in the state store behaves as a sorted map across checkpoints and restarts. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { PagedTable } from '../../../../../node/engine/tables/paged-table.js';
 import { ReadBudget } from '../../../../../node/engine/tables/read-cache.js';
 import { InMemoryRows } from '../../../../../node/engine/tables/stored-rows.js';

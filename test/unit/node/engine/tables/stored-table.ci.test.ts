@@ -3,7 +3,7 @@
  * lacks.
  */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { CheckpointView } from '../../../../../node/engine/tables/checkpoint-view.js';
 import { numberRow, type RowCodec } from '../../../../../node/engine/tables/stored-table.js';
 import type { Table } from '../../../../../node/engine/tables/table.js';

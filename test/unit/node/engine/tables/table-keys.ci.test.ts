@@ -1,6 +1,6 @@
 /** Tests that encoded row keys sort in the same order as the keys, and decode to the original keys. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   type KeyCodec,
   numberKey,

@@ -1,6 +1,6 @@
 /** Tests that an in-memory table behaves like a sorted list of rows, and stays fast when it is used as a queue. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { createIndex, type SortedIndex } from '../../../../../node/engine/tables/table.js';
 import {
   type Compare,

@@ -2,7 +2,7 @@
  * Compares a shard's cache service with a reference model under random operations, and checks that replicas converge.
  */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { encodeSweepEntry, encodeTimestampEntry } from '../../../../../node/engine/log-entries.js';
 import { Tables } from '../../../../../node/engine/tables/tables.js';
 import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';

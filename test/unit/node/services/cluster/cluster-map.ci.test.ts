@@ -1,6 +1,6 @@
 /** Tests that the cluster map is bootstrapped once, is identical on all replicas and keeps its invariants. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   encodeBootstrapEntry,
   encodePlaceEntry,

@@ -1,6 +1,6 @@
 /** Tests the census of file copies against a count from scratch. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { FileService } from '../../../../../node/services/files/file-service.js';
 import type { FileCopyGroup } from '../../../../../protocol/schema/node-state.js';
 import { FileGroup } from '../../../../support/services/file-group.js';

@@ -1,6 +1,6 @@
 /** Tests the file paths and versions that the coordination group `c` stores. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   encodeBootstrapEntry,
   encodeCommandEntry,

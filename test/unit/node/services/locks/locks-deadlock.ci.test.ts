@@ -3,7 +3,7 @@
  * the cycle.
  */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { LockMode } from '../../../../../protocol/schema/services/locks.js';
 import {
   type CommandHandle,

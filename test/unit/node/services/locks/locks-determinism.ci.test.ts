@@ -1,6 +1,6 @@
 /** Tests that the same log entries give every replica the same lock and semaphore state, even after a restore. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { Tables } from '../../../../../node/engine/tables/tables.js';
 import { createCoordinationMachine } from '../../../../../node/state-machine/create-machines.js';
 import { anyLockSteps, lockEntries } from '../../../../support/services/lock-entries.js';

@@ -2,7 +2,7 @@
  * Compares the lock service with a reference model under random operations, and checks its invariants after every step.
  */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { RULES_V9, RULES_V10 } from '../../../../../node/engine/rules.js';
 import { LOCK_EVENT_KINDS } from '../../../../../protocol/schema/services/locks.js';
 import {

@@ -1,6 +1,6 @@
 /** Tests that the hand-written encoding of lock arguments and results agrees with the general codec. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { readArgument } from '../../../../../node/engine/fast-codec.js';
 import { newLock, type RequestItem } from '../../../../../node/services/locks/model.js';
 import { isMode, type Mode } from '../../../../../node/services/locks/modes.js';

@@ -1,7 +1,7 @@
 /** Compares the message store, under random operations, with plain lists that are copied at every checkpoint. */
 
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { NEW_RECORD } from '../../../../../node/services/messages/message-page.js';
 import type { MessageQueue } from '../../../../../node/services/messages/message-queue.js';
 import { MessageStore } from '../../../../../node/services/messages/message-store.js';

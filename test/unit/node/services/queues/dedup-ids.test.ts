@@ -2,7 +2,7 @@
  * Tests deduplication IDs: a resent message is not added twice, and a recurring message follows its latest definition.
  */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { HashIndex } from '../../../../../node/services/queues/deduplication/hash-index.js';
 import { encode } from '../../../../../protocol/encoding/codec.js';
 import type { ArgumentOf } from '../../../../../protocol/schema/operations.js';

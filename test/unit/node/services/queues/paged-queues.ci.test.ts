@@ -1,6 +1,6 @@
 /** Tests that job events, message groups, schedules and dead-letter texts stay in the state store, not in memory. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { encodeTickEntry, encodeTimestampEntry } from '../../../../../node/engine/log-entries.js';
 import { RULES_V4, StateMachineRules } from '../../../../../node/engine/rules.js';
 import { keyPrefixOf } from '../../../../../node/engine/tables/checkpoint-view.js';

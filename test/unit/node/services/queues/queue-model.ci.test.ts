@@ -1,6 +1,6 @@
 /** Compares the queues of a shard with a minimal reference model under random operations. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { OperationDispatcher } from '../../../../../node/engine/operation-dispatcher.js';
 import type { Command, Effects, Position } from '../../../../../node/engine/service.js';
 import { Tables } from '../../../../../node/engine/tables/tables.js';

@@ -1,7 +1,7 @@
 /** Tests that the hand-written encoders and decoders of queue operations match the generic codec. */
 
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { readArgument } from '../../../../../node/engine/fast-codec.js';
 import {
   decodeAck,

@@ -1,6 +1,6 @@
 /** Tests work queues against a reference model, and that a replica restored from a checkpoint has identical state. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { encodeSweepEntry, encodeTickEntry, encodeTimestampEntry } from '../../../../../node/engine/log-entries.js';
 import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
 import type { ApplyResult } from '../../../../../node/state-machine/group-machine.js';

@@ -1,6 +1,6 @@
 /** Tests semaphores whose limit comes with each request, and the reads that show holders and waiters. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { RULES_V9 } from '../../../../../node/engine/rules.js';
 import { SEMAPHORE_LIMITS } from '../../../../../node/services/semaphores/semaphores.js';
 import { SemaphoreTables } from '../../../../../node/services/semaphores/state.js';

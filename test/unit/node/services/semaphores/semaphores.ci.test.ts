@@ -1,6 +1,6 @@
 /** Tests that a semaphore grants permits in FIFO order and never exceeds its limit. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { SEMAPHORE_LIMITS } from '../../../../../node/services/semaphores/semaphores.js';
 import {
   type CommandHandle,

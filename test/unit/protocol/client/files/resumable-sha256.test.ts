@@ -1,7 +1,7 @@
 /** Tests the SHA-256 implementation that can resume from a saved state. */
 import { createHash } from 'node:crypto';
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, it } from 'mocha';
 import { ResumableSha256 } from '../../../../../protocol/client/files/resumable-sha256.js';
 

@@ -3,7 +3,7 @@
  * jitter.
  */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, it } from 'mocha';
 import { LeaderTable } from '../../../../../protocol/client/links/leaders.js';
 import { Backoff } from '../../../../../protocol/platform/backoff.js';

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { Call, type CallOwner } from '../../../../../protocol/client/session/calls/call.js';
 import { QUEUED_BYTES_MAX, SendQueue } from '../../../../../protocol/client/session/lanes/send-queue.js';
 import { OPERATIONS, type OperationName } from '../../../../../protocol/schema/operations.js';

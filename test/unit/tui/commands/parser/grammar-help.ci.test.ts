@@ -1,6 +1,6 @@
 /** Tests the CLI's typing aids: tab completion, signatures and help. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { listCommands } from '../../../../../tui/commands/parser/command-lookup.js';
 import { complete, formatUsage, help, parseCommand, usageForLine } from '../../../../../tui/commands/parser/index.js';
 import { failureOf } from '../../../../support/failure.js';

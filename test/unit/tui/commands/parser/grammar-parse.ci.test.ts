@@ -1,6 +1,6 @@
 /** Tests parsing of command lines: shell and call syntax, flags, @node, and error positions. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { ConcordError } from '../../../../../protocol/errors.js';
 import {
   isBlankLine,

@@ -1,6 +1,6 @@
 /** Tests that punctuation that a newcomer types does what it appears to do, or fails. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { addYesFlag } from '../../../../../tui/commands/parser/confirm.js';
 import {
   complete,

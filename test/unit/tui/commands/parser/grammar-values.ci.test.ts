@@ -1,6 +1,6 @@
 /** Tests how the CLI parses tokens into values, and formats values as text. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { formatValue, parseCommand, toJson } from '../../../../../tui/commands/parser/index.js';
 import { joinShellArguments, tryParseCommand } from '../../../../../tui/commands/parser/parse.js';
 import { failureOf } from '../../../../support/failure.js';

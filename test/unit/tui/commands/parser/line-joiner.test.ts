@@ -1,6 +1,6 @@
 /** Tests how the lines of a command with open brackets are joined. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { joinLines, LINE_BYTES_MAX, parseCommand } from '../../../../../tui/commands/parser/index.js';
 import { failureOf } from '../../../../support/failure.js';
 

@@ -1,6 +1,6 @@
 /** Tests how the browser merges the listings of several shards. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { ConcordError } from '../../../../../protocol/errors.js';
 import type { ListRequest } from '../../../../../tui/screen/browser/collection.js';
 import { matchingShardPages } from '../../../../../tui/screen/browser/paged-rows.js';

@@ -1,6 +1,6 @@
 /** Tests the line editor's commands, history, search and completion. In test strings, `|` marks the cursor. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   type EditorCommand,
   type EditorState,

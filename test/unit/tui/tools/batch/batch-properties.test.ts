@@ -1,6 +1,6 @@
 /** Property tests of the two small languages of a batch file: templates of commands, and paths of reply fields. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { parseCommand } from '../../../../../tui/commands/parser/parse.js';
 import { findDifference, interpolateExpectation } from '../../../../../tui/tools/batch/expectation.js';
 import { fillCommand } from '../../../../../tui/tools/batch/fill-command.js';

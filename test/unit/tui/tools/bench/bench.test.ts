@@ -1,6 +1,6 @@
 /** Tests the load generator of `concord bench`: the latency histogram, the call pipeline and option validation. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { ConcordError } from '../../../../../protocol/errors.js';
 import { DEFAULT_OPTIONS } from '../../../../../tui/config/global-options.js';
 import { BENCH_DEFAULTS, BENCH_KINDS, resolveBenchOptions } from '../../../../../tui/tools/bench/load/options.js';

@@ -1,7 +1,7 @@
 import type { IncomingMessage } from 'node:http';
 import { PassThrough } from 'node:stream';
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import * as z from 'zod';
 import { ConcordError } from '../../../../../protocol/errors.js';
 import { tryOr } from '../../../../../tui/platform/control-flow.js';

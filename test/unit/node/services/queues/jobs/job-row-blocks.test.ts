@@ -1,6 +1,6 @@
 /** Tests the job tables that store the rows of consecutive jobs together. */
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { Tables } from '../../../../../../node/engine/tables/tables.js';
 import { JOB_NUMBER_ROW, JobTables } from '../../../../../../node/services/queues/core/job-table.js';
 
