@@ -109,7 +109,7 @@ async function bundle(entry, plugins) {
 
 /** If an application is bundled into an ES module, it has no `require` for built-in modules. */
 function withPortableBuiltins(code) {
-  return code.replace(/require\(("node:[\w/]+")\)/g, '(process.getBuiltinModule?.($1) ?? require($1))');
+  return code.replace(/require\(("node:[\w/]+")\)/g, 'process.getBuiltinModule($1)');
 }
 
 const RELATIVE_IMPORT = /(?:from|import)\s*\(?\s*['"](\.[^'"]+)\.js['"]/g;

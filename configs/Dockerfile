@@ -1,5 +1,5 @@
 # Image with a Concord node and the `concord` CLI. Build it with: docker build -f configs/Dockerfile -t concord .
-FROM node:24-bookworm-slim AS build
+FROM node:26-bookworm-slim AS build
 WORKDIR /opt/concord
 COPY . .
 # `npm ci` also builds. Pruning needs --include=prod, because `include` in .npmrc would otherwise override --omit=dev.
@@ -7,7 +7,7 @@ RUN npm ci --no-audit --no-fund \
  && npm prune --omit=dev --include=prod --ignore-scripts --no-audit --no-fund \
  && rm dist/.tsbuildinfo
 
-FROM node:24-bookworm-slim
+FROM node:26-bookworm-slim
 COPY --from=build /opt/concord/package.json /opt/concord/package.json
 COPY --from=build /opt/concord/node_modules /opt/concord/node_modules
 COPY --from=build /opt/concord/dist /opt/concord/dist

@@ -8,7 +8,7 @@ import { fileURLToPath } from 'node:url';
 import { compile } from './runtime/code-cache.js';
 
 // Keeps syncs, zero-filling and file reads from waiting for each other. The thread pool reads this variable on first
-// use. Node 20 already uses the pool to load this file, so the shell line above sets the variable too.
+// use. Node.js can use the pool to load this file, so the shell line above sets the variable too.
 process.env['UV_THREADPOOL_SIZE'] ??= '8';
 
 const bundlePath = fileURLToPath(new URL('./program.bundle.js', import.meta.url));

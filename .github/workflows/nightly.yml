@@ -36,8 +36,7 @@ jobs:
           fetch-depth: 0
       - uses: actions/setup-node@v4
         with:
-          # The seeds that the mutations name were chosen with this version.
-          node-version: 20
+          node-version: 26
           cache: npm
       - run: >-
           sudo apt-get update && sudo apt-get install --yes --no-install-recommends
@@ -58,7 +57,7 @@ jobs:
           fetch-depth: 0
       - uses: actions/setup-node@v4
         with:
-          node-version: 22
+          node-version: 26
           cache: npm
       - run: npm ci
       - name: Install Kubernetes and Helm

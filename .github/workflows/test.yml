@@ -23,10 +23,10 @@ jobs:
       matrix:
         tier: [ci, full]
         os: [ubuntu-latest]
-        node: [20, 22, 24, 26]
+        node: [26]
         include:
-          - { tier: ci, os: macos-latest, node: 22 }
-          - { tier: full, os: macos-latest, node: 22 }
+          - { tier: ci, os: macos-latest, node: 26 }
+          - { tier: full, os: macos-latest, node: 26 }
     steps:
       - uses: actions/checkout@v4
         with:

@@ -342,7 +342,7 @@ class StoreWorker {
   }
 
   #post(report: WriterReport, transferList: readonly ArrayBuffer[] = []): void {
-    this.#port.postMessage(report, transferList);
+    this.#port.postMessage(report, [...transferList]);
   }
 
   #reportDiskFull(full: boolean): void {

@@ -4,7 +4,7 @@
 const CACHED_ZONES_MAX = 1024;
 const zoneCache = new Map<string, TimeZone>();
 
-/** Matches a UTC offset such as +02:00. Intl accepts offsets only from Node.js 22 on, and all nodes must agree. */
+/** Matches a UTC offset such as +02:00. Nodes of the previous release can run a Node.js whose Intl has no offsets. */
 const OFFSET_PATTERN = /^([+-])([01]\d|2[0-3])(?::?([0-5]\d))?$/;
 
 export class UnknownTimeZoneError extends RangeError {

@@ -41,7 +41,7 @@ export class AcceptedSocket extends DeferredSocket {
     this.serverName = socket.servername || '';
     this.#isSecured = true;
     forwardSocketEvents(socket, handlers);
-    socket.on('data', (chunk) => handlers.data(chunk));
+    socket.on('data', (chunk: Buffer) => handlers.data(chunk));
     this.attach(wrapSocket(socket, this.remote));
   }
 }

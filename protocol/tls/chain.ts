@@ -7,7 +7,6 @@
  */
 import { createHash, X509Certificate } from 'node:crypto';
 import type { TLSSocket } from 'node:tls';
-import { anchorPem } from './dialer.js';
 import { extractCertificates } from './pem.js';
 
 const KEY_ID_BYTES = 16;
@@ -155,6 +154,20 @@ function describeBrokenChain(paths: readonly (readonly X509Certificate[])[]): st
 export interface TrustOptions {
   readonly ca: string;
   readonly allowPartialTrustChain: boolean;
+}
+
+/**
+ * Encodes an intermediate as a trust anchor, in OpenSSL's format, in which the trusted purposes follow the certificate.
+ * A `tls.Server` needs it, because it ignores `allowPartialTrustChain`. The option is still set, because only then does
+ * OpenSSL check the dates of such an anchor.
+ */
+function anchorPem({ raw, keyUsage }: X509Certificate): string {
+  // Explicit trust overrides extended key usage, so list only the purposes that the certificate already has.
+  const purposes = [1, 2].filter((purpose) => keyUsage?.includes(`1.3.6.1.5.5.7.3.${purpose}`) ?? true);
+  const ids = purposes.flatMap((purpose) => [6, 8, 0x2b, 6, 1, 5, 5, 7, 3, purpose]);
+  const der = Buffer.concat([raw, Buffer.from([0x30, ids.length + 2, 0x30, ids.length, ...ids])]);
+  const lines = der.toString('base64').replace(/.{1,64}/g, '$&\n');
+  return `-----BEGIN TRUSTED CERTIFICATE-----\n${lines}-----END TRUSTED CERTIFICATE-----\n`;
 }
 
 /** Omits certificates that have expired at `now`, because OpenSSL tries only the first issuer that it finds. */

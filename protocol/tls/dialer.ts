@@ -16,25 +16,10 @@ import type { X509Certificate as Certificate, createHash as createHashFunction }
 import type tlsModule from 'node:tls';
 import type { TrustSettings } from '../platform/env.js';
 
-/**
- * Encodes an intermediate as a trust anchor. `allowPartialTrustChain` exists only from Node.js 20.18 and 22.9, but
- * every version reads OpenSSL's format, in which the trusted purposes follow the certificate. The option is still set,
- * because only then does OpenSSL check the dates of such an anchor.
- */
-export function anchorPem({ raw, keyUsage }: Certificate): string {
-  // Explicit trust overrides extended key usage, so list only the purposes that the certificate already has.
-  const purposes = [1, 2].filter((purpose) => keyUsage?.includes(`1.3.6.1.5.5.7.3.${purpose}`) ?? true);
-  const ids = purposes.flatMap((purpose) => [6, 8, 0x2b, 6, 1, 5, 5, 7, 3, purpose]);
-  const der = Buffer.concat([raw, Buffer.from([0x30, ids.length + 2, 0x30, ids.length, ...ids])]);
-  const lines = der.toString('base64').replace(/.{1,64}/g, '$&\n');
-  return `-----BEGIN TRUSTED CERTIFICATE-----\n${lines}-----END TRUSTED CERTIFICATE-----\n`;
-}
-
 export interface DialerModules {
   readonly tls: typeof tlsModule;
   readonly X509Certificate: typeof Certificate;
   readonly createHash: typeof createHashFunction;
-  readonly anchorPem: typeof anchorPem;
 }
 
 export interface DialHandlers {
@@ -54,7 +39,7 @@ export type Dial = (
   handlers: DialHandlers,
 ) => () => void;
 
-export function createDialer({ tls, X509Certificate, createHash, anchorPem }: DialerModules): Dial {
+export function createDialer({ tls, X509Certificate, createHash }: DialerModules): Dial {
   const CHAIN_LENGTH_MAX = 10;
   const CACHE_ENTRIES_MAX = 256;
   /** How long a connection waits for the verification at another node, which can have failed in the meantime. */
@@ -81,8 +66,7 @@ export function createDialer({ tls, X509Certificate, createHash, anchorPem }: Di
 
   function addAnchor(anchor: Certificate): tlsModule.SecureContext {
     const isPartial = anchor.issuer !== anchor.subject || !anchor.verify(anchor.publicKey);
-    const pem = isPartial ? anchorPem(anchor) : anchor.toString();
-    const context = tls.createSecureContext({ minVersion, ca: pem, allowPartialTrustChain: isPartial });
+    const context = tls.createSecureContext({ minVersion, ca: anchor.toString(), allowPartialTrustChain: isPartial });
     return addToCache(contextsByKeyId, keyIdOf(anchor), context);
   }
 

@@ -209,7 +209,7 @@ export function connectTls(
   const socket = tls.connect({ ...connectOptionsFor(address, handlers), ...tlsClientOptions(name, secureContext) });
   socket.once('connect', () => handlers.established?.());
   socket.once('secureConnect', () => handlers.open());
-  socket.on('data', (chunk) => handlers.data(chunk));
+  socket.on('data', (chunk: Buffer) => handlers.data(chunk));
   forwardSocketEvents(socket, {
     ...handlers,
     drain: () => handlers.drain(),

@@ -14,7 +14,7 @@ import {
 } from '../platform/real-env.js';
 import { type SecretSource, SecretStore } from '../secrets/secret-store.js';
 import { buildTrustOptions, type TrustOptions } from './chain.js';
-import { anchorPem, createDialer } from './dialer.js';
+import { createDialer } from './dialer.js';
 import { clarifyTlsError } from './network.js';
 
 export class SecretNetwork implements Network {
@@ -23,7 +23,7 @@ export class SecretNetwork implements Network {
   readonly #explicitTrust: TrustOptions | null;
   /** The discovered CA certificates by key ID, which spare the keepalive thread its own discovery. */
   readonly #anchors = new Map<string, string>();
-  readonly #dial = createDialer({ tls, X509Certificate, createHash, anchorPem });
+  readonly #dial = createDialer({ tls, X509Certificate, createHash });
 
   /** `ca`: PEM certificates to trust instead of the CA that the secret identifies. @throws ConcordError INVALID */
   constructor(source: SecretSource | SecretStore, ca?: string) {
@@ -46,7 +46,7 @@ export class SecretNetwork implements Network {
     const close = (error: Error | null) => handlers.close(clarifyTlsError(flattenAggregateError(error)));
     const cancel = this.#dial(connectOptionsFor(address, handlers), this.#currentTrust(), {
       open(socket, secret) {
-        socket.on('data', (chunk) => handlers.data(chunk));
+        socket.on('data', (chunk: Buffer) => handlers.data(chunk));
         forwardSocketEvents(socket, { drain: () => handlers.drain(), close });
         deferred.attach(wrapSocket(socket, address));
         handlers.open(secret === undefined ? undefined : Buffer.from(secret));

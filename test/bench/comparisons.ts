@@ -1,7 +1,7 @@
 /** The parts that all comparisons with other systems share. */
 import { constants } from 'node:os';
 import { Command, CommanderError, InvalidArgumentError } from 'commander';
-import { createDeferred, onSignals } from '../../tui/platform/control-flow.js';
+import { onSignals } from '../../tui/platform/control-flow.js';
 import { parsePositiveInteger } from '../support/command-line.js';
 
 /** With a shorter run, a worker could receive its whole backlog in one response. */
@@ -63,7 +63,7 @@ export function formatRatio(ratio: number): string {
 
 /** Resolves with the first signal or background error. Later errors are only the effect of stopping the servers. */
 export function watchForInterruption() {
-  const interruption = createDeferred<NodeJS.Signals | Error>();
+  const interruption = Promise.withResolvers<NodeJS.Signals | Error>();
   onSignals(['SIGINT', 'SIGTERM', 'SIGHUP'], interruption.resolve);
   process.on('uncaughtException', interruption.resolve);
   // If the client library ignored an option, a row would show a different load than its title names.

@@ -13,8 +13,8 @@ import {
   useGateways,
 } from '../support/processes/reverse-proxy.js';
 
-/** Later versions of the generator need Node.js 22. */
-const PACKAGES = ['@hey-api/openapi-ts@0.95.0', 'typescript@5.9.3', '@types/node@20'];
+/** The generator needs the compiler's JavaScript API, which TypeScript 7 lacks. */
+const PACKAGES = ['@hey-api/openapi-ts@0.99.0', 'typescript@6', '@types/node@26'];
 
 const PROGRAM = `
 import { deepEqual, equal } from 'node:assert/strict';

@@ -1,7 +1,9 @@
 /** Creates certificate authorities like those that companies use, including faulty ones. Does not need `openssl`. */
-import { createHash, generateKeyPairSync, type KeyPairKeyObjectResult, randomBytes, sign } from 'node:crypto';
+import { createHash, generateKeyPairSync, type KeyObject, randomBytes, sign } from 'node:crypto';
 import type { PemFiles } from '../../protocol/tls/credentials.js';
 import { der, derObjectId, derString, toCertificatePem } from '../../protocol/tls/self-signed.js';
+
+type KeyPair = { readonly publicKey: KeyObject; readonly privateKey: KeyObject };
 
 const DAY_MS = 86_400_000;
 const DER_SEQUENCE = 0x30;
@@ -23,16 +25,16 @@ export interface CertificateOptions {
   /** A name constraint: the only permitted DNS domain. */
   readonly permittedDomain?: string;
   readonly digest?: keyof typeof SIGNATURE_ALGORITHM_OIDS;
-  readonly keys?: KeyPairKeyObjectResult;
+  readonly keys?: KeyPair;
 }
 
-export function generateKeys(): KeyPairKeyObjectResult {
+export function generateKeys(): KeyPair {
   return generateKeyPairSync('ec', { namedCurve: 'P-256' });
 }
 
 export class TestCertificateAuthority {
   readonly name: string;
-  readonly keys: KeyPairKeyObjectResult;
+  readonly keys: KeyPair;
   /** The CA's own certificate, in PEM format. */
   readonly ca: string;
 
@@ -68,7 +70,7 @@ export class TestCertificateAuthority {
     return { cert: viaIntermediate ? cert + issuer.ca : cert, key, ca: this.ca };
   }
 
-  #issueCertificate(name: string, keys: KeyPairKeyObjectResult, isCa: boolean, options: CertificateOptions): string {
+  #issueCertificate(name: string, keys: KeyPair, isCa: boolean, options: CertificateOptions): string {
     const {
       notBefore_days = -1,
       notAfter_days = 30,
@@ -118,7 +120,7 @@ function encodeExtension(id: string, value: Buffer): Buffer {
   return der(DER_SEQUENCE, derObjectId(id), der(0x04, value));
 }
 
-function keyIdOf({ publicKey }: KeyPairKeyObjectResult): Buffer {
+function keyIdOf({ publicKey }: KeyPair): Buffer {
   return createHash('sha1')
     .update(publicKey.export({ type: 'spki', format: 'der' }))
     .digest();

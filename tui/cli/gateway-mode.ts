@@ -8,7 +8,7 @@ import type { GlobalOptions } from '../config/global-options.js';
 import { EXIT } from '../line-mode/exit-code.js';
 import { createClusterHandle } from '../line-mode/line-mode.js';
 import { standardError, standardOutput } from '../line-mode/standard-streams.js';
-import { createDeferred, onSignals } from '../platform/control-flow.js';
+import { onSignals } from '../platform/control-flow.js';
 import { escapeHidden } from '../syntax/format-value.js';
 import { AccessLog } from '../tools/gateway/access-log.js';
 import { ClientPool, detectUsers } from '../tools/gateway/client-pool.js';
@@ -40,7 +40,7 @@ export async function runGateway(options: GlobalOptions & GatewayOptions): Promi
     checkExposure('secrets and data cross the network unencrypted', 'pass --cert and --key');
 
   // After the first signal, a second one ends the process immediately.
-  const stopped = createDeferred();
+  const stopped = Promise.withResolvers<void>();
   void stopped.promise.then(onSignals(['SIGINT', 'SIGTERM'], () => stopped.resolve()));
   // Only the local cluster gets a handle, because a handle would log in with the credentials of this process.
   const local = options.connect.length === 0 ? createClusterHandle(options) : undefined;

@@ -2,21 +2,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { recordSignal } from './interrupts.js';
 
-export interface Deferred<T = void> {
-  readonly promise: Promise<T>;
-  resolve(value: T): void;
-  reject(error: unknown): void;
-}
-
-/** `Promise.withResolvers`, which Node.js 20 lacks. */
-export function createDeferred<T = void>(): Deferred<T> {
-  let settle!: Omit<Deferred<T>, 'promise'>;
-  const promise = new Promise<T>((resolve, reject) => {
-    settle = { resolve, reject };
-  });
-  return { promise, ...settle };
-}
-
 /** Resolves after `ms`, or as soon as the signal is aborted. Never rejects. */
 export function delay(ms: number, signal: AbortSignal): Promise<void> {
   return sleep(ms, undefined, { signal }).catch(() => {});

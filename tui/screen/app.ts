@@ -1,6 +1,6 @@
 /** Assembles the TUI from its TTY, store, key handling and view. Has no JSX, so that `NODE_ENV` is set first. */
 import './env.js';
-import { createDeferred, withTimeout } from '../platform/control-flow.js';
+import { withTimeout } from '../platform/control-flow.js';
 import { formatNames } from '../syntax/names.js';
 import { systemClock, terminalStyle } from '../terminal/environment.js';
 import { TtyFrameWriter } from '../terminal/frame-writer.js';
@@ -27,7 +27,7 @@ export async function runScreen(
   const theme = createTheme(terminalStyle(context.options.ascii, process.env));
   const { isReplay = false } = context;
   const out = new TtyFrameWriter(process.stdout, systemClock);
-  const exit = createDeferred<number>();
+  const exit = Promise.withResolvers<number>();
   const listeners = new Set<() => void>();
   const notify = () => {
     for (const listener of listeners) listener();

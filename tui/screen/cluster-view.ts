@@ -7,7 +7,7 @@ import { errorReply, successReply } from '../commands/runtime/execute.js';
 import type { Reply } from '../commands/runtime/reply.js';
 import type { CommandOutcome } from '../connection/command-call.js';
 import { AUTO_SELECTION } from '../connection/selection.js';
-import { createDeferred, tryOr } from '../platform/control-flow.js';
+import { tryOr } from '../platform/control-flow.js';
 import { systemClock } from '../terminal/environment.js';
 import { BrowserLoader } from './browser-loader.js';
 import { CommandRunner, type RunnerTask, type ScreenStore } from './command-runner.js';
@@ -179,7 +179,7 @@ export class ClusterView {
   /** Displays another cluster while `job` runs. This view keeps following its own cluster, and gets the job's output. */
   async #showCluster(context: ScreenContext, line: string, job: BatchJob, own: BatchConsole): Promise<CommandOutcome> {
     const other = this.#createView(context);
-    const outcome = createDeferred<CommandOutcome>();
+    const outcome = Promise.withResolvers<CommandOutcome>();
     const replied = other.runBeside(line, (console) => {
       const running = job({
         ...console,
@@ -222,7 +222,7 @@ export class ClusterView {
       history: this.#context.history,
       outputTitle: `replay of ${replay.title}: Esc returns to ${clusterTitle(this.store.get())}`,
     };
-    const left = createDeferred();
+    const left = Promise.withResolvers<void>();
     const leave = () => left.resolve();
     signal.addEventListener('abort', leave, { once: true });
     await this.#visit(this.#createView(context, leave), () => left.promise);

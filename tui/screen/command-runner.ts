@@ -4,7 +4,6 @@ import { ownValue } from '../../protocol/util/records.js';
 import { isBlankLine, type ParsedCommand, tryParseCommand } from '../commands/parser/index.js';
 import type { Reply } from '../commands/runtime/reply.js';
 import { pluralize } from '../format/format.js';
-import { createDeferred } from '../platform/control-flow.js';
 import { formatNames } from '../syntax/names.js';
 import {
   bindLines,
@@ -310,7 +309,7 @@ export class CommandRunner {
     while (this.#store.get().question !== null && !signal.aborted)
       await this.#store.until(({ question }) => question === null, signal);
     if (signal.aborted) return false;
-    const answer = createDeferred<boolean>();
+    const answer = Promise.withResolvers<boolean>();
     this.#ask({ purpose: 'run', text, line: '', lines: [] }, this.#queue, answer.resolve);
     const onAnswer = this.#onAnswer;
     const withdraw = () => {

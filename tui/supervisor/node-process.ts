@@ -6,7 +6,6 @@ import { join } from 'node:path';
 import { ENV_VAR_PREFIX } from '../../protocol/config/settings.js';
 import { ConcordError, type ErrorCode, isErrorCode } from '../../protocol/errors.js';
 import { createDirectory } from '../../protocol/platform/durable-directory.js';
-import { createDeferred, type Deferred } from '../platform/control-flow.js';
 import type { LocalNodeSettings } from './config.js';
 import { readJsonLines } from './ipc.js';
 import { openLog, readLastError } from './log-file.js';
@@ -47,8 +46,8 @@ interface ProcessRun {
   /** The state to enter when the process exits on request; null while an exit would be a failure. */
   expectedExitState: 'stopped' | 'killed' | null;
   reportedError: { readonly code: ErrorCode; readonly message: string } | null;
-  readonly ready: Deferred;
-  readonly exited: Deferred;
+  readonly ready: PromiseWithResolvers<void>;
+  readonly exited: PromiseWithResolvers<void>;
 }
 
 export class NodeProcess {
@@ -132,8 +131,8 @@ export class NodeProcess {
       child: null,
       expectedExitState: null,
       reportedError: null,
-      ready: createDeferred(),
-      exited: createDeferred(),
+      ready: Promise.withResolvers<void>(),
+      exited: Promise.withResolvers<void>(),
     };
     this.#currentRun = run;
     this.#setState('starting');

@@ -1,7 +1,7 @@
 /** The CLI's side of the IPC connection to the supervisor. */
 import { connect, type Socket } from 'node:net';
 import { ConcordError } from '../../protocol/errors.js';
-import { createDeferred, type Deferred, withTimeout } from '../platform/control-flow.js';
+import { withTimeout } from '../platform/control-flow.js';
 import {
   type CliMessage,
   deserializeError,
@@ -20,7 +20,7 @@ const DETACH_TIMEOUT_MS = 30_000;
 
 /** Resolves to null if no supervisor listens at `path`. @throws ConcordError if the supervisor rejects the attach */
 export function connectToSupervisor(path: string, stay: boolean): Promise<AttachedSupervisor | null> {
-  const { promise, resolve, reject } = createDeferred<AttachedSupervisor | null>();
+  const { promise, resolve, reject } = Promise.withResolvers<AttachedSupervisor | null>();
   const socket = connect(path);
   socket.once('connect', () => send(socket, { type: 'hello', version: IPC_VERSION, stay }));
   socket.on('error', () => socket.destroy());
@@ -50,7 +50,7 @@ class SupervisorClient implements AttachedSupervisor {
   readonly cluster: string;
   readonly #socket: Socket;
   readonly #listeners = new Set<(nodes: readonly LocalNode[]) => void>();
-  readonly #pendingById = new Map<number, Deferred<LocalNode>>();
+  readonly #pendingById = new Map<number, PromiseWithResolvers<LocalNode>>();
   #nodes: readonly LocalNode[];
   #isLastAttached: boolean;
   #lastRequestId = 0;
@@ -93,7 +93,7 @@ class SupervisorClient implements AttachedSupervisor {
   async #request(description: string, createMessage: (id: number) => CliMessage): Promise<LocalNode> {
     if (this.#isSupervisorLost) throw new ConcordError('NO_KEEPER', "The local cluster's supervisor has exited.");
     const id = ++this.#lastRequestId;
-    const response = createDeferred<LocalNode>();
+    const response = Promise.withResolvers<LocalNode>();
     this.#pendingById.set(id, response);
     send(this.#socket, createMessage(id));
     return withTimeout(response.promise, REQUEST_TIMEOUT_MS, () => {

@@ -3,7 +3,6 @@ import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
 import { ownValue } from '../../protocol/util/records.js';
-import { createDeferred } from '../platform/control-flow.js';
 import { NAME_PATTERN, NAME_RULE_TEXT } from '../syntax/names.js';
 import type { LocalClusterConfig } from './config.js';
 import { NodeProcess } from './node-process.js';
@@ -48,7 +47,7 @@ export class NodeSupervisor {
   readonly #lastLogLineByNode = new Map<string, string>();
   #keepsNodesRunning: boolean;
   #isStopping = false;
-  readonly #stopped = createDeferred();
+  readonly #stopped = Promise.withResolvers<void>();
   readonly stopped = this.#stopped.promise;
 
   /** @throws ConcordError if the data directory belongs to another cluster */

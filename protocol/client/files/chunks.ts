@@ -171,7 +171,6 @@ export function toBuffer(piece: unknown): Buffer {
     if (!/\p{Surrogate}/u.test(piece)) return Buffer.from(piece);
     throwInvalid('a string from the source stream has half of a surrogate pair, which UTF-8 cannot store: yield bytes');
   }
-  // The web stream of a `FileHandle` yields these in Node.js 20.
   if (types.isArrayBuffer(piece)) return Buffer.from(piece);
   if (types.isUint8Array(piece)) return Buffer.from(piece.buffer, piece.byteOffset, piece.byteLength);
   return throwInvalid(`the source stream of a file must yield bytes or strings, got ${describeValue(piece)}`);

@@ -5,7 +5,6 @@
 import { ReadStream } from 'node:fs';
 import { stat } from 'node:fs/promises';
 import { Readable } from 'node:stream';
-import { types } from 'node:util';
 import { throwInvalid } from '../session/arguments.js';
 import { findHttp2Stream, interceptPush, type LossWatch, watchNodeStream, watchWebStream } from './source-loss.js';
 
@@ -154,13 +153,7 @@ function openWebStream(stream: ReadableStream<unknown>): UploadSource {
   const wasRead = Readable.isDisturbed(stream as unknown as Readable);
   const reader = stream.getReader();
   const loss = watchWebStream(stream);
-  let mayCancel = true;
-  const next = async () => {
-    const result = await reader.read();
-    // Node.js 20 aborts the process if a `FileHandle` is closed after its stream, which yields these, was cancelled.
-    if (types.isArrayBuffer(result.value)) mayCancel = false;
-    return result as IteratorResult<unknown>;
-  };
+  const next = () => reader.read() as Promise<IteratorResult<unknown>>;
   const pieces = checkAtEnd(
     () => ({ next }),
     (received) => {
@@ -168,8 +161,8 @@ function openWebStream(stream: ReadableStream<unknown>): UploadSource {
       if (wasRead && received === 0) rejectStream(CONSUMED);
     },
   );
-  // `cancel()` rejects if the stream has already failed. Without the lock, the caller can cancel the stream.
-  const close = () => (mayCancel ? void reader.cancel().catch(() => {}) : reader.releaseLock());
+  // `cancel()` rejects if the stream has already failed.
+  const close = () => void reader.cancel().catch(() => {});
   return { pieces, totalBytes: null, close };
 }
 

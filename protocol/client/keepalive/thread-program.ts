@@ -4,7 +4,7 @@ import type netModule from 'node:net';
 import type osModule from 'node:os';
 import type { MessagePort } from 'node:worker_threads';
 import { createResolver } from '../../platform/resolver.js';
-import { anchorPem, createDialer, type Dial } from '../../tls/dialer.js';
+import { createDialer, type Dial } from '../../tls/dialer.js';
 import { createRenewer, type KeepaliveSession, type SessionRenewer } from './renewer.js';
 
 /** A message to the keepalive thread: the session to renew for a client, or null to stop renewing. */
@@ -52,7 +52,7 @@ function threadMain(
         const attachSocket = (connected: netModule.Socket) => {
           let failure: Error | null = null;
           socket = connected.setNoDelay(true);
-          socket.on('data', (chunk) => handlers.data(chunk));
+          socket.on('data', (chunk: Buffer) => handlers.data(chunk));
           socket.on('error', (error) => {
             failure = error;
           });
@@ -100,7 +100,7 @@ export function buildThreadSource(): string {
     "import process from 'node:process';",
     "import tls from 'node:tls';",
     "import { parentPort as port } from 'node:worker_threads';",
-    `const dial = (${createDialer})({ tls, X509Certificate, createHash, anchorPem: ${anchorPem} });`,
+    `const dial = (${createDialer})({ tls, X509Certificate, createHash });`,
     `(${threadMain})(${createRenewer}, { net, dns, createResolver: ${createResolver}, dial, os, process, port });`,
   ].join('\n');
 }

@@ -52,7 +52,7 @@ function startThread(): Worker | null {
   try {
     const url = new URL(`data:text/javascript,${encodeURIComponent(THREAD_SOURCE)}`);
     const worker = new Worker(url, { name: 'concord', execArgv: [], env: {} });
-    worker.on('error', (error) => {
+    worker.on('error', (error: Error) => {
       keepaliveThread = null;
       warnUnavailable(error);
     });

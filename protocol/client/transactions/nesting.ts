@@ -17,6 +17,4 @@ export function isInTransaction(): boolean {
 
 export function leaveTransaction(call: object): void {
   runningCalls.delete(call);
-  // Before Node.js 24, an enabled `AsyncLocalStorage` slows down every promise of the process.
-  if (runningCalls.size === 0) enclosingCall.disable();
 }

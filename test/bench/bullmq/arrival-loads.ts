@@ -4,7 +4,6 @@
  * includes any stall of the producer.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { createDeferred } from '../../../tui/platform/control-flow.js';
 import { LatencyHistogram } from '../../../tui/tools/bench/measurement/histogram.js';
 import { seededRandom } from '../../simulation/environment/time.js';
 import { JOB, JOB_RESULT, type Load, type LoadRun } from './load.js';
@@ -43,8 +42,8 @@ async function measureArrivals(run: LoadRun, perSecond: number): Promise<Latency
   const plan = planRun(run, perSecond);
   const queue = await run.openQueue('dropped');
   const latencies = new LatencyHistogram();
-  const workerStarted = createDeferred();
-  const allHandled = createDeferred();
+  const workerStarted = Promise.withResolvers<void>();
+  const allHandled = Promise.withResolvers<void>();
   queue.startWorker(
     ({ arrivesAt }) => {
       if (arrivesAt === undefined) workerStarted.resolve();

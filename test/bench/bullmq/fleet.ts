@@ -4,7 +4,6 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type BackendFactory, type Job, Queue, QueueEvents, Worker } from 'bullmq';
-import { createDeferred } from '../../../tui/platform/control-flow.js';
 import { LatencyHistogram } from '../../../tui/tools/bench/measurement/histogram.js';
 import { seededRandom } from '../../simulation/environment/time.js';
 import { callAtArrivals, planArrivals } from './arrival-loads.js';
@@ -62,7 +61,7 @@ export class Fleet {
   /** Adds each job through a random instance to a random queue, and waits until all jobs have completed. */
   async measureJobs(count: number, perSecond: number, seed: number): Promise<FleetResult> {
     const random = seededRandom(seed);
-    const allCompleted = createDeferred();
+    const allCompleted = Promise.withResolvers<void>();
     let completedCount = 0;
     this.#latencies = new LatencyHistogram();
     this.#onCompleted = () => ++completedCount === count && allCompleted.resolve();

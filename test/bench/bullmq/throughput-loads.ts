@@ -1,7 +1,7 @@
 /** The loads whose result is a number of jobs per second. */
 import { randomBytes } from 'node:crypto';
 import { setImmediate as nextCallback } from 'node:timers/promises';
-import { createDeferred, withTimeout } from '../../../tui/platform/control-flow.js';
+import { withTimeout } from '../../../tui/platform/control-flow.js';
 import type { BenchJob, ResultMode, WorkerSettings } from './job-system.js';
 import { JOB, JOB_RESULT, type Load, type LoadRun } from './load.js';
 
@@ -118,8 +118,8 @@ async function drainBacklog(
   for (let left = backlog; left > 0; left -= BACKLOG_BATCH_SIZE)
     await queue.addMany(Array.from({ length: Math.min(left, BACKLOG_BATCH_SIZE) }, () => JOB));
 
-  const started = createDeferred<number>();
-  const drained = createDeferred();
+  const started = Promise.withResolvers<number>();
+  const drained = Promise.withResolvers<void>();
   let handled = 0;
   queue.startWorker(() => {
     if (++handled === 1) started.resolve(performance.now());

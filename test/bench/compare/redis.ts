@@ -1,7 +1,6 @@
 /** Writes to Redis, in RESP: https://redis.io/docs/latest/develop/reference/protocol-spec/ */
 import { connect, type Socket } from 'node:net';
 import { parseAddress } from '../../../protocol/platform/address.js';
-import type { Deferred } from '../../../tui/platform/control-flow.js';
 import { connectionError, type ServerWriter, writeRejectedError } from './writer.js';
 
 const SERVER_NAME = 'Redis';
@@ -22,7 +21,7 @@ class RedisWriter implements ServerWriter {
   readonly #address: string;
   readonly #encodedValue: string;
   /** Redis responds in the order of the commands. */
-  readonly #pending: Pick<Deferred, 'resolve' | 'reject'>[] = [];
+  readonly #pending: Pick<PromiseWithResolvers<void>, 'resolve' | 'reject'>[] = [];
   #unsentCommands = '';
   #partialLine = '';
 

@@ -1,5 +1,4 @@
 /** Measures the time from the start of a write until the last watcher of its key has the value. */
-import { createDeferred } from '../../../tui/platform/control-flow.js';
 import type { CoordinationClient } from './clients.js';
 
 const WATCHERS_PER_CLIENT = 100;
@@ -15,7 +14,7 @@ export async function measureWatches(
   const clients = await Promise.all(Array.from({ length: Math.ceil(watcherCount / WATCHERS_PER_CLIENT) }, connect));
   let written = 0;
   let waitingWatchers = 0;
-  let arrival = createDeferred<number>();
+  let arrival = Promise.withResolvers<number>();
 
   const startWatcher = (client: CoordinationClient) => {
     let received = 0;
@@ -27,7 +26,7 @@ export async function measureWatches(
   };
   const measureWrite = async () => {
     waitingWatchers = watcherCount;
-    arrival = createDeferred<number>();
+    arrival = Promise.withResolvers<number>();
     const startedAt = performance.now();
     const [arrivedAt] = await Promise.all([arrival.promise, writer.write(key, `${++written}`)]);
     return arrivedAt - startedAt;

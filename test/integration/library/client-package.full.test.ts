@@ -21,7 +21,7 @@ import { startTestCluster, type TestCluster } from '../../../tui/testing.js';
 import { projectRoot } from '../../mutations/project-files.js';
 import { ChildProgram } from '../../support/processes/program.js';
 
-/** Makes `require` reject ES modules, as Jest and Node.js 22.2 do. */
+/** Makes `require` reject ES modules, as Jest does. */
 const WITHOUT_REQUIRE_OF_MODULES = process.features.require_module ? ['--no-experimental-require-module'] : [];
 
 /** Uses result types and the worker's handle, and the forms with one type parameter that release 0.2.0 accepted. */

@@ -140,7 +140,7 @@ describe('user authentication and permissions', () => {
     const recordedChunks: Buffer[] = [];
     const recordingProxy = net.createServer((incoming) => {
       const outgoing = net.connect(parseAddress(address));
-      incoming.on('data', (chunk) => recordedChunks.push(chunk)).pipe(outgoing);
+      incoming.on('data', (chunk: Buffer) => recordedChunks.push(chunk)).pipe(outgoing);
       outgoing.pipe(incoming);
       for (const side of [incoming, outgoing]) side.on('error', () => {});
     });
@@ -154,7 +154,7 @@ describe('user authentication and permissions', () => {
     const response = await new Promise<Buffer>((resolve) => {
       const parts: Buffer[] = [];
       const replay = net.connect(parseAddress(address), () => replay.write(recording));
-      replay.on('data', (chunk) => parts.push(chunk)).on('error', () => {});
+      replay.on('data', (chunk: Buffer) => parts.push(chunk)).on('error', () => {});
       replay.once('close', () => resolve(Buffer.concat(parts)));
     });
     // The node sends only the start of the TLS handshake and an alert, so the replay was not accepted.

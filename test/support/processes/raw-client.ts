@@ -45,7 +45,7 @@ export function helloFrame(): Buffer {
 export async function sendUntilClosed(address: string, ...bytes: readonly Buffer[]): Promise<unknown[][]> {
   const socket = openSocket(address);
   const received: Buffer[] = [];
-  socket.on('data', (chunk) => received.push(chunk));
+  socket.on('data', (chunk: Buffer) => received.push(chunk));
   // Ignore write errors, because the node may close the connection before it has read everything.
   socket.on('error', () => {});
   for (const chunk of bytes) socket.write(chunk);
@@ -63,7 +63,7 @@ export async function sendAndAwait(
   try {
     return await new Promise((resolve, reject) => {
       let received = Buffer.alloc(0);
-      socket.on('data', (chunk) => {
+      socket.on('data', (chunk: Buffer) => {
         received = Buffer.concat([received, chunk]);
         for (const message of decodeFrames(received)) if (isExpected(message)) resolve(message);
       });
@@ -82,7 +82,7 @@ function openSocket(address: string): Socket {
 }
 
 function* decodeFrames(bytes: Buffer): Generator<unknown[]> {
-  for (let at = 0; at + 4 <= bytes.length; ) {
+  for (let at = 0; at + 4 <= bytes.length;) {
     const end = at + 4 + bytes.readUInt32BE(at);
     if (end > bytes.length) return;
     yield decode(bytes.subarray(at + 4, end)) as unknown[];

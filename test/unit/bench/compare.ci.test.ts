@@ -1,7 +1,7 @@
 /** Tests `npm run bench:compare` against mock servers: interleaved runs, tables, wire protocols and process cleanup. */
 import { existsSync } from 'node:fs';
 import { createServer as createHttpServer } from 'node:http';
-import { createServer as createHttp2Server } from 'node:http2';
+import { createServer as createHttp2Server, type ServerHttp2Stream } from 'node:http2';
 import { type AddressInfo, createServer, type Server } from 'node:net';
 import { expect } from 'chai';
 import type { WriteResult } from '../../../protocol/client/index.js';
@@ -138,7 +138,7 @@ describe('the benchmark client for etcd', () => {
   it('sends gRPC Put requests and reads the outcome from the trailers', async () => {
     const server = createHttp2Server();
     const requests: Buffer[] = [];
-    server.on('stream', (stream, headers) => {
+    server.on('stream', (stream: ServerHttp2Stream, headers) => {
       expect(headers).to.include({ ':path': '/etcdserverpb.KV/Put', 'content-type': 'application/grpc' });
       const chunks: Buffer[] = [];
       stream.on('data', (chunk: Buffer) => chunks.push(chunk));

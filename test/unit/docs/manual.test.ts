@@ -150,10 +150,9 @@ describe('manual', () => {
     expect(readProjectFile('README.md').trimEnd().split('\n')).to.have.lengthOf.at.most(150);
   });
 
-  it('names the Node.js versions that package.json accepts', () => {
-    const versions = [...engines.node.matchAll(/(\d+\.\d+)\.0/g)].map((match) => match[1]);
-    expect(versions).to.have.lengthOf(2);
-    for (const version of versions) expect(readProjectFile('README.md')).to.include(version);
+  it('names the Node.js version that package.json requires', () => {
+    const [, major] = /^>=(\d+)\.0\.0$/.exec(engines.node) ?? [];
+    expect(readProjectFile('README.md')).to.include(`Node.js ${major} or newer`);
   });
 
   it('mentions the npm scripts for simulation, mutation tests, golden files and the release suites', () => {

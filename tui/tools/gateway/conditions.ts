@@ -85,10 +85,7 @@ export async function writeConditionally<T>(
   }
 }
 
-/**
- * Returns the inclusive range to send, which is unsatisfiable if `start > end`. A server may ignore other forms.
- * `range-parser` 1.3 rejects a suffix that is longer than the file, and version 2 requires Node.js 22.
- */
+/** Returns the inclusive range to send, which is unsatisfiable if `start > end`. A server may ignore other forms. */
 export function selectRange(header: string | undefined, size: number) {
   const [, first = '', last = ''] = /^bytes=(\d*)-(\d*)$/i.exec(header ?? '') ?? [];
   if (first + last === '') return undefined;

@@ -4,7 +4,6 @@
  */
 
 import type { Durability } from '../../../protocol/client/types.js';
-import { createDeferred, type Deferred } from '../../platform/control-flow.js';
 
 /** Keeps a slow write, such as one to a shard without a leader, from holding up the others. */
 const DELAY_MS_MAX = 20;
@@ -12,12 +11,16 @@ const DELAY_MS_MAX = 20;
 export class WriteRounds {
   /** The unfinished writes of the newest round that has started. */
   #running = { count: 0 };
-  #next: { count: number; readonly started: Deferred; readonly timer: NodeJS.Timeout } | undefined;
+  #next: { count: number; readonly started: PromiseWithResolvers<void>; readonly timer: NodeJS.Timeout } | undefined;
 
   async run<T>(durability: Durability, write: () => Promise<T>): Promise<T> {
     if (durability === 'memory') return await write();
     if (this.#running.count > 0)
-      this.#next ??= { count: 0, started: createDeferred(), timer: setTimeout(this.#startNext, DELAY_MS_MAX) };
+      this.#next ??= {
+        count: 0,
+        started: Promise.withResolvers<void>(),
+        timer: setTimeout(this.#startNext, DELAY_MS_MAX),
+      };
     const round = this.#next ?? this.#running;
     round.count++;
     try {

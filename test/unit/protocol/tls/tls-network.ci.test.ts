@@ -179,7 +179,7 @@ describe('TLS listener', () => {
       const server = net.connect({ host: '127.0.0.1', port, noDelay: true });
       for (const socket of [client, server]) socket.on('error', () => {});
       server.pipe(client);
-      client.once('data', async (hello) => {
+      client.once('data', async (hello: Buffer) => {
         for (let at = 0; at < hello.length; at += 50) {
           await new Promise((resolve) => server.write(hello.subarray(at, at + 50), () => setImmediate(resolve)));
         }

@@ -83,7 +83,7 @@ describe('trust in certificate authorities', () => {
     expect(await handshake(new SecretNetwork(secret, issuing.ca), address)).to.equal(secret);
   });
 
-  it('trusts an intermediate without allowPartialTrustChain, which Node.js 22.2 lacks', async () => {
+  it('trusts an intermediate without allowPartialTrustChain, which a server ignores', async () => {
     const [host, port] = (await listen(peer(issuing.issueNodeCertificate(TLS_NAME)))).split(':');
     const socket = tls.connect({
       host,

@@ -1,7 +1,6 @@
 /** Tests which cluster a typed line goes to while drills, batches and replays switch the TUI between views. */
 import { expect } from 'chai';
 import { ConcordError } from '../../../../protocol/errors.js';
-import { createDeferred } from '../../../../tui/platform/control-flow.js';
 import { ClusterView } from '../../../../tui/screen/cluster-view.js';
 import { createReplayContext } from '../../../../tui/screen/replay-context.js';
 import type { BatchConsole, ScreenContext } from '../../../../tui/screen/screen-context.js';
@@ -26,8 +25,8 @@ class Tui {
   shown: ClusterView;
   drillConsole: BatchConsole | undefined;
   quitCount = 0;
-  readonly #gates = PHASES.map(() => createDeferred());
-  readonly #dequeued = createDeferred();
+  readonly #gates = PHASES.map(() => Promise.withResolvers<void>());
+  readonly #dequeued = Promise.withResolvers<void>();
 
   constructor() {
     const ignore = () => {};

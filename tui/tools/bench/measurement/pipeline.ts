@@ -1,7 +1,6 @@
 /** Keeps a constant number of calls in flight: each slot makes its next call as soon as the last one completes. */
 import { performance } from 'node:perf_hooks';
 import { ConcordError } from '../../../../protocol/errors.js';
-import { createDeferred } from '../../../platform/control-flow.js';
 import type { LatencyHistogram } from './histogram.js';
 
 /** Delay before a slot's next call after a failure, so that a cluster that rejects calls is not flooded. */
@@ -17,7 +16,7 @@ export interface PipelineOptions {
 }
 
 export class CallPipeline {
-  readonly #ended = createDeferred();
+  readonly #ended = Promise.withResolvers<void>();
   /** Resolves when the pipeline has stopped and no call is in flight. */
   readonly ended = this.#ended.promise;
   readonly #now: () => number;

@@ -206,8 +206,7 @@ describe('real sources of an upload', function () {
         const handle = await open(`${directory}/file`);
         cleanups.push(() => handle.close().then(() => rm(directory, { recursive: true })));
         const source = handle.readableWebStream(options as never) as ReadableStream<Uint8Array>;
-        // Node.js 20 aborts the process if the handle closes while it fills the stream's queue.
-        return { source, closeHandle: () => sleep(200).then(() => handle.close()) };
+        return { source, closeHandle: () => handle.close() };
       }
 
       it('is read completely', async () => {

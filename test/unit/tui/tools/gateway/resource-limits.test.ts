@@ -1,6 +1,5 @@
 import { expect } from 'chai';
 import type { WatchQuota } from '../../../../../protocol/client/cache/key-watch.js';
-import { createDeferred } from '../../../../../tui/platform/control-flow.js';
 import { GATEWAY_LIMITS } from '../../../../../tui/tools/gateway/limits.js';
 import { ResponseBuffers } from '../../../../../tui/tools/gateway/response-buffers.js';
 import { WaitSlots } from '../../../../../tui/tools/gateway/wait-slots.js';
@@ -46,7 +45,7 @@ describe("the gateway's unsent responses", () => {
   it('resumes as many waiters as there is room for, in order', async () => {
     const { report } = hold(unsent_bytes_max - 2 ** 20);
     const resumed: number[] = [];
-    const first = createDeferred();
+    const first = Promise.withResolvers<void>();
     buffers.waitForRoom(first.resolve);
     for (const waiter of [2, 3]) buffers.waitForRoom(() => resumed.push(waiter));
     await first.promise;

@@ -1,5 +1,4 @@
 import { expect } from 'chai';
-import { createDeferred } from '../../../../../tui/platform/control-flow.js';
 import { WriteRounds } from '../../../../../tui/tools/gateway/write-rounds.js';
 
 /** No timer can fire before this resolves. */
@@ -7,7 +6,7 @@ const afterMicrotasks = () => Promise.resolve().then(() => new Promise(process.n
 
 describe("the gateway's rounds of writes", () => {
   it('starts the waiting durable writes together when the write in flight has failed', async () => {
-    const [rounds, first] = [new WriteRounds(), createDeferred()];
+    const [rounds, first] = [new WriteRounds(), Promise.withResolvers<void>()];
     const started: string[] = [];
     rounds.run('quorum', () => first.promise).catch(() => {});
     for (const durability of ['quorum', 'quorum', 'memory'] as const)
