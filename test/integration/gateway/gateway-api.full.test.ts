@@ -147,7 +147,7 @@ describe('HTTP gateway', function () {
 
   describe('keys', () => {
     it('returns an equal value for any JSON, to HTTP and to the library', async () => {
-      const values = fc.sample(fc.json({ maxDepth: 4, stringUnit: 'binary' }), { seed: 1, numRuns: 60 });
+      const values = await fc.sample(fc.json({ maxDepth: 4, stringUnit: 'binary' }), { seed: 1, numRuns: 60 });
       for (const text of [
         ...values.filter((json) => !json.includes('__proto__')),
         '{"$date":"today"}',

@@ -189,7 +189,7 @@ export class LogWithModel {
       expect(log.termAt(index), `term at ${index}`).to.equal(index < this.startIndex ? undefined : term);
     }
     let cached = 0;
-    for (let index = log.first; index <= log.last; ) {
+    for (let index = log.first; index <= log.last;) {
       const batch = log.batchAt(index);
       if (batch === undefined) throw new Error(`no entry batch at ${index}`);
       if (index > log.first) expect(batch.first).to.equal(index);

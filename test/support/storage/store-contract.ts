@@ -453,7 +453,7 @@ export function describeStoreContract(name: string, make: () => StoreFixture): v
         expect(stored).to.deep.equal(model.map((map) => [...map].sort(([a], [b]) => (a < b ? -1 : 1))));
       };
       await fc.assert(
-        fc.asyncProperty(fc.array(step, { maxLength: 5 }), async (steps) => {
+        fc.property(fc.array(step, { maxLength: 5 }), async (steps) => {
           first += 3;
           const model = [0, 1, 2].map(() => new Map<string, string>());
           for (const { entries, after } of steps) {

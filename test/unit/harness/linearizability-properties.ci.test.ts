@@ -49,14 +49,14 @@ interface ModelTestCase<S, A, I, O> {
 
 function defineModelTests<S, A, I, O>(modelCase: ModelTestCase<S, A, I, O>): void {
   const { name, model, atomicReference, anyInput, toRecordedHistory = (operations) => operations } = modelCase;
-  it(`finds a linearization for every history of an atomic ${name}`, () => {
+  it(`finds a linearization for every history of an atomic ${name}`, async () => {
     const schedule = anyHistorySteps(anyInput, {
       clients: 6,
       steps_min: 0,
       steps_max: modelCase.historySteps_max ?? 300,
       faultPercent: 20,
     });
-    fc.assert(
+    await fc.assert(
       fc.property(schedule, (moves) => {
         const result = checkLinearizable(
           model(),
@@ -71,7 +71,7 @@ function defineModelTests<S, A, I, O>(modelCase: ModelTestCase<S, A, I, O>): voi
     );
   });
 
-  it(`agrees with a brute-force search on small valid and invalid histories of a ${name}`, () => {
+  it(`agrees with a brute-force search on small valid and invalid histories of a ${name}`, async () => {
     const schedule = anyHistorySteps(anyInput, { clients: 3, steps_min: 4, steps_max: 16, faultPercent: 30 });
     const history = schedule.map((moves) => generateHistory(atomicReference, moves, 3, modelCase.buildInput));
     const tampered = history.chain((operations) => {
@@ -82,7 +82,7 @@ function defineModelTests<S, A, I, O>(modelCase: ModelTestCase<S, A, I, O>): voi
       return fc.oneof(fc.constant(operations), changed).map(toRecordedHistory);
     });
     const verdictCounts = { ok: 0, violation: 0, undecided: 0 };
-    fc.assert(
+    await fc.assert(
       fc.property(tampered, (operations) => {
         const result = checkLinearizable(model(), operations);
         expect(result.verdict).to.equal(isLinearizableByBruteForce(atomicReference, operations) ? 'ok' : 'violation');
@@ -184,14 +184,14 @@ describe('linearizability checker on generated histories', () => {
       fc.record({ value: fc.option(fc.nat(5).map((n) => `v${n}`)), version: fc.nat(4) }, { noNullPrototype: true }),
   });
 
-  it('detects two swapped dequeue results anywhere in a history', () => {
+  it('detects two swapped dequeue results anywhere in a history', async () => {
     const schedule = anyHistorySteps(queueInputGenerators.anyInput, {
       clients: 6,
       steps_min: 100,
       steps_max: 600,
       faultPercent: 20,
     });
-    fc.assert(
+    await fc.assert(
       fc.property(schedule, fc.nat(), fc.nat(), (moves, i, j) => {
         const history = generateHistory(queueSpec, moves, 6, queueInputGenerators.buildInput);
         const messages = history.filter(isOk).filter(({ output }) => typeof output === 'object' && output !== null);
@@ -207,9 +207,12 @@ describe('linearizability checker on generated histories', () => {
     );
   });
 
-  it('checks thousands of operations with almost no backtracking', () => {
+  it('checks thousands of operations with almost no backtracking', async () => {
     const options = { clients: 16, steps_min: 15_000, steps_max: 15_000, faultPercent: 10 };
-    const [schedule = []] = fc.sample(anyHistorySteps(queueInputGenerators.anyInput, options), { seed: 1, numRuns: 1 });
+    const [schedule = []] = await fc.sample(anyHistorySteps(queueInputGenerators.anyInput, options), {
+      seed: 1,
+      numRuns: 1,
+    });
     const history = generateHistory(queueSpec, schedule, options.clients, queueInputGenerators.buildInput);
     expect(history).to.have.length.above(4500);
     const { verdict, steps } = checkLinearizable(atMostOnceQueueModel, history);

@@ -93,7 +93,7 @@ describe('generated handlers with durable steps', () => {
       await cluster.advance(ms);
       await cluster.result(worker.close({ drain_ms: 0 }));
     }
-    startWorker();
+    void startWorker();
     const result = await cluster.result(jobs.awaitResult(id));
     await cluster.closeWorkers();
     return { result, succeeded: succeeded.sort(), repeated };
@@ -101,7 +101,7 @@ describe('generated handlers with durable steps', () => {
 
   it('run each successful step once, and get the same steps and result with and without sleeps', () =>
     fc.assert(
-      fc.asyncProperty(programs(3), async (program) => {
+      fc.property(programs(3), async (program) => {
         const sleeping = await run(program, true);
         expect(sleeping.succeeded).to.deep.equal([...new Set(sleeping.succeeded)]);
         expect(sleeping).to.deep.equal(await run(program, false));
@@ -111,13 +111,9 @@ describe('generated handlers with durable steps', () => {
 
   it('run no stored step again after their workers lose the job', () =>
     fc.assert(
-      fc.asyncProperty(
-        programs(3),
-        fc.array(fc.nat(150), { minLength: 1, maxLength: 4 }),
-        async (program, crashes_ms) => {
-          expect((await run(program, true, crashes_ms)).repeated).to.deep.equal([]);
-        },
-      ),
+      fc.property(programs(3), fc.array(fc.nat(150), { minLength: 1, maxLength: 4 }), async (program, crashes_ms) => {
+        expect((await run(program, true, crashes_ms)).repeated).to.deep.equal([]);
+      }),
       { numRuns: 50 },
     ));
 });

@@ -159,12 +159,12 @@ describe('declared argument bounds', () => {
 });
 
 describe('the checks of fields', () => {
-  it('construct no error for a valid argument or result of any operation', () => {
+  it('construct no error for a valid argument or result of any operation', async () => {
     const throwing = new Set<string>();
     let validCount = 0;
     for (const [name, { number, argument, result }] of Object.entries(OPERATIONS))
       for (const field of [argument, result] as Field<unknown>[])
-        for (const value of fc.sample(arbitraryNearLimits(field), { numRuns: 30, seed: 1 })) {
+        for (const value of await fc.sample(arbitraryNearLimits(field), { numRuns: 30, seed: 1 })) {
           const isValid = tryOr(() => findViolation(field, field.check(value)) === undefined, false);
           if (!isValid) continue;
           validCount++;
@@ -236,11 +236,14 @@ describe("the argument validator's fast path", () => {
     expect(validateJobs(jobs_max)).to.equal(undefined);
   });
 
-  it('never accepts a body that the slow path rejects', () => {
+  it('never accepts a body that the slow path rejects', async () => {
     let accepted = 0;
     for (const [name, { argument }] of Object.entries<{ argument: Field<unknown> }>(OPERATIONS)) {
       const accepts = compileFastValidator(argument);
-      const cases = fc.sample(fc.tuple(arbitraryNearLimits(argument), fc.nat(), fc.nat(255)), { numRuns: 80, seed: 1 });
+      const cases = await fc.sample(fc.tuple(arbitraryNearLimits(argument), fc.nat(), fc.nat(255)), {
+        numRuns: 80,
+        seed: 1,
+      });
       for (const [value, offset, byte] of cases) {
         const body = encode(value);
         const changed = Buffer.from(body).fill(byte, offset % body.length, (offset % body.length) + 1);

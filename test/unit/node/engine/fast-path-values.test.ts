@@ -13,8 +13,8 @@ describe('fast-path value encoding', () => {
   );
   const length = fc.oneof(fc.constantFrom(0, 254, 255, 256, 65_535, 65_536, 70_000), fc.nat(600));
 
-  it('writes the same bytes as the general codec', () => {
-    fc.assert(
+  it('writes the same bytes as the general codec', async () => {
+    await fc.assert(
       fc.property(integer, length, (id, bytes) => {
         const body = Buffer.alloc(bytes, 3);
         expect(writeInteger(id).equals(encode(id))).to.equal(true);
@@ -23,8 +23,8 @@ describe('fast-path value encoding', () => {
     );
   });
 
-  it('decodes values that the general codec encoded', () => {
-    fc.assert(
+  it('decodes values that the general codec encoded', async () => {
+    await fc.assert(
       fc.property(fc.nat(2 ** 32 - 1), length, (wait_ms, bytes) => {
         const body = Buffer.alloc(bytes, 3);
         expect(decodeWait(encode([wait_ms]))).to.deep.equal({ wait_ms });
@@ -33,13 +33,13 @@ describe('fast-path value encoding', () => {
     );
   });
 
-  it('either declines arbitrary input or decodes it like the general codec', () => {
+  it('either declines arbitrary input or decodes it like the general codec', async () => {
     const arbitraryBytes = fc.oneof(
       fc.uint8Array({ maxLength: 12 }).map((bytes) => Buffer.from(bytes)),
       fc.uint8Array({ maxLength: 8 }).map((bytes) => Buffer.from([0x91, ...bytes])),
       anyValue.map((value) => encode(value)),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(arbitraryBytes, (bytes) => {
         const decodeWithCodec = (): unknown => {
           try {

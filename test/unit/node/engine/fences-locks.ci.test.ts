@@ -189,9 +189,9 @@ function runAction(fixture: LockFixture, { do: action, who, lock: lockIndex, mod
 }
 
 describe('token low-water mark computed by the lock service', () => {
-  it("never causes a shard to reject a current holder's token, however late the shard receives the mark", () => {
+  it("never causes a shard to reject a current holder's token, however late the shard receives the mark", async () => {
     let checked = 0;
-    fc.assert(
+    await fc.assert(
       fc.property(anyLockActions, fc.array(fc.nat(8), { minLength: 60, maxLength: 60 }), (list, delays) => {
         const fixture = new LockFixture(SESSION_COUNT);
         const s0 = new TestReplica(createShardMachine('s0'));
@@ -231,10 +231,10 @@ describe('exemption of held tokens from the low-water mark', () => {
   }
 
   for (const group of ['s0', 'c'])
-    it(`lets group ${group} accept held tokens and reject superseded ones, with lagging views and late entries`, () => {
+    it(`lets group ${group} accept held tokens and reject superseded ones, with lagging views and late entries`, async () => {
       let exemptCount = 0;
       let supersededCount = 0;
-      fc.assert(
+      await fc.assert(
         fc.property(anyLockActions, anyPruningSteps, (list, steps) => {
           const fixture = new LockFixture(SESSION_COUNT);
           const replica = group === 'c' ? fixture.replica : new TestReplica(createShardMachine(group));

@@ -1,4 +1,5 @@
 /** Property test of fencing: a holder that fences its reads and writes never overwrites a later holder's update. */
+import { rejects } from 'node:assert/strict';
 import { expect } from 'chai';
 import * as fc from 'fast-check';
 import { encodeTokenFloorEntry } from '../../../../node/engine/log-entries.js';
@@ -114,9 +115,9 @@ function hasNoLostUpdate({ queuedValues }: FencingRunResult): boolean {
 }
 
 describe('successive lock holders that use fencing tokens', () => {
-  it('lose no update, even if commands arrive late, repeatedly or after the lock was lost', () => {
+  it('lose no update, even if commands arrive late, repeatedly or after the lock was lost', async () => {
     let updates = 0;
-    fc.assert(
+    await fc.assert(
       fc.property(anyHolderActions, (list) => {
         const result = runSteps(list, { reads: true, writes: true });
         expect(result.queuedValues).to.deep.equal(result.queuedValues.map((_, i) => i));
@@ -132,17 +133,14 @@ describe('successive lock holders that use fencing tokens', () => {
     ['no command is fenced', { reads: false, writes: false }],
     ['reads are not fenced', { reads: false, writes: true }],
   ] as const)
-    it(`can lose updates if ${name}, which shows that the property test detects lost updates`, () => {
-      const found = fc.check(
-        fc.property(anyHolderActions, (list) => hasNoLostUpdate(runSteps(list, fenced))),
-        { numRuns: 1000 },
-      );
-      expect(found.failed).to.equal(true);
+    it(`can lose updates if ${name}, which shows that the property test detects lost updates`, async () => {
+      const property = fc.property(anyHolderActions, (list) => hasNoLostUpdate(runSteps(list, fenced)));
+      await rejects(fc.assert(property, { numRuns: 1000 }), { cause: new Error('Property failed by returning false') });
     });
 
-  it('receive no value from a blocked dequeue once they have lost the lock', () => {
+  it('receive no value from a blocked dequeue once they have lost the lock', async () => {
     let writeCount = 0;
-    fc.assert(
+    await fc.assert(
       fc.property(anyHolderActions, (list) => {
         // The first holder blocks at the start, and all other steps are by later holders.
         const firstHolderBlocks: HolderAction = { do: 'lurk', holder: 0 };

@@ -29,12 +29,12 @@ describe('fence syntax', () => {
     expect(parseFence(`:${Number.MAX_SAFE_INTEGER}`)).to.equal(undefined);
   });
 
-  it('round-trips through its text form for any lock name', () => {
+  it('round-trips through its text form for any lock name', async () => {
     const lock = fc.oneof(
       fc.string({ unit: 'binary', minLength: 1, maxLength: 20 }),
       fc.constant('x'.repeat(LIMITS.name_length_max)),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(lock, fc.integer({ min: 1, max: Number.MAX_SAFE_INTEGER }), (name, token) => {
         const text = formatFence({ lock: name, token });
         expect(text.length).to.be.at.most(LIMITS.fence_length_max);

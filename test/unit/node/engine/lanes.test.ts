@@ -307,8 +307,8 @@ describe('ring buffer of cached responses', () => {
   /** Starting sequence numbers, including values near the 32-bit boundaries. */
   const startSequence = fc.constantFrom(0, 5, 2 ** 31 - 3, 2 ** 32 - 3, 2 ** 40);
 
-  it('matches a plain list of records under random appends, drops and serialization round trips', () => {
-    fc.assert(
+  it('matches a plain list of records under random appends, drops and serialization round trips', async () => {
+    await fc.assert(
       fc.property(startSequence, steps, (base, list) => {
         let replies = new ResponseCache();
         replies.last = base;

@@ -93,13 +93,13 @@ describe('mapping of cluster time to wall-clock dates in a Raft group', () => {
     expect(timeline.dateAt(100)).to.equal(100);
   });
 
-  it('is monotonic for any clock readings, and converts a future wall-clock time to the exact cluster time', () => {
+  it('is monotonic for any clock readings, and converts a future wall-clock time to the exact cluster time', async () => {
     const wall = fc.oneof(
       fc.nat(4 * START_WALL_TIME),
       fc.integer({ min: START_WALL_TIME - 2 * HOUR_MS, max: START_WALL_TIME + 2 * HOUR_MS }),
     );
     const step = fc.record({ counted: fc.nat(HOUR_MS), wall: fc.option(wall), set: fc.boolean() });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step), fc.nat(HOUR_MS), (steps, ahead) => {
         const subject = new WallClockTimeline(new Tables());
         let time = 0;
@@ -118,9 +118,9 @@ describe('mapping of cluster time to wall-clock dates in a Raft group', () => {
     );
   });
 
-  it('matches real time exactly if the clocks are accurate', () => {
+  it('matches real time exactly if the clocks are accurate', async () => {
     const step = fc.record({ stopped: fc.nat(HOUR_MS), counted: fc.nat(HOUR_MS) });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step), (steps) => {
         const subject = new WallClockTimeline(new Tables());
         let time = 0;
@@ -137,9 +137,9 @@ describe('mapping of cluster time to wall-clock dates in a Raft group', () => {
     );
   });
 
-  it('never advances the date by more than the elapsed time if no timestamp errs by more than its uncertainty', () => {
+  it('never advances the date by more than the elapsed time if no timestamp errs by more than its uncertainty', async () => {
     const step = fc.record({ stopped: fc.nat(100_000), counted: fc.nat(100_000), slow: fc.nat(2), fast: fc.nat(2) });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step), fc.nat(30_000), (steps, unit) => {
         const subject = new WallClockTimeline(new Tables());
         let time = 0;

@@ -15,8 +15,8 @@ describe('packed rows', () => {
   const bytes = (maxLength: number) => fc.uint8Array({ maxLength }).map((array) => Buffer.from(array));
   const rows = fc.array(fc.tuple(bytes(40), fc.option(bytes(300), { nil: null })), { maxLength: 60 });
 
-  it('round-trips puts and deletes for any packer capacity', () => {
-    fc.assert(
+  it('round-trips puts and deletes for any packer capacity', async () => {
+    await fc.assert(
       fc.property(rows, fc.integer({ min: 1, max: 4_000 }), (entries, bytes_full) => {
         const packer = new RowPacker(bytes_full);
         const out: HexRow[] = [];
@@ -48,8 +48,8 @@ describe('packed rows', () => {
     ]);
   });
 
-  it('rejects input that is truncated in the middle of a row', () => {
-    fc.assert(
+  it('rejects input that is truncated in the middle of a row', async () => {
+    await fc.assert(
       fc.property(rows, fc.nat(), (entries, at) => {
         const packer = new RowPacker(1 << 20);
         const ends = [0];

@@ -80,7 +80,7 @@ function createMostlyRemovedPack(): ChunkStoreFixture {
 }
 
 describe('the chunk store', () => {
-  it('keeps every acknowledged chunk after a power failure at any moment, and never returns a partial chunk', () => {
+  it('keeps every acknowledged chunk after a power failure at any moment, and never returns a partial chunk', async () => {
     const step = fc.oneof(
       { weight: 6, arbitrary: fc.record({ write: fc.nat(30), length: fc.constantFrom(1, 1000, 300_000) }) },
       { weight: 6, arbitrary: fc.record({ pass: fc.integer({ min: 1, max: 12 }) }) },
@@ -91,7 +91,7 @@ describe('the chunk store', () => {
       { weight: 1, arbitrary: fc.record({ crash: fc.integer({ min: 1, max: 1000 }) }) },
       { weight: 1, arbitrary: fc.constant({ kill: true }) },
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 60, size: 'max' }), (steps) => {
         const fixture = new ChunkStoreFixture();
         const known = new Map<string, Buffer>();

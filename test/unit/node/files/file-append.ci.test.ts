@@ -60,7 +60,7 @@ function versionRowOf(data: Buffer, hasState: boolean): VersionRow {
 }
 
 describe('server-side file append', () => {
-  it('produces the same chunks and hashes as uploading the whole file', () => {
+  it('produces the same chunks and hashes as uploading the whole file', async () => {
     const size = fc.oneof(
       fc.constantFrom(0, 1, CHUNK_BYTES - 1, CHUNK_BYTES, 2 * CHUNK_BYTES),
       fc.nat(3 * CHUNK_BYTES),
@@ -69,7 +69,7 @@ describe('server-side file append', () => {
       fc.constantFrom(1, 60, CHUNK_BYTES - 1, CHUNK_BYTES),
       fc.integer({ min: 1, max: CHUNK_BYTES }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(size, fc.array(fc.record({ more, isNew: fc.boolean() }), { maxLength: 4 }), (first, steps) => {
         const chunks = new FakeChunkStore();
         let appender = createAppender(chunks);

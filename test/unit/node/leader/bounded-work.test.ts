@@ -100,11 +100,11 @@ describe('the cron planner', () => {
 describe('glob matching', () => {
   const textOf = (...units: string[]) => fc.array(fc.constantFrom(...units)).map((parts) => parts.join(''));
 
-  it('agrees with a regular expression, including for segments of more than 32 characters', () => {
+  it('agrees with a regular expression, including for segments of more than 32 characters', async () => {
     const longRun = 'a'.repeat(20);
     const matchesRegExp = (name: string, pattern: string) =>
       matchesGlob(name, pattern) === new RegExp(`^${pattern.replaceAll('?', '.').replace(/\*+/g, '.*')}$`).test(name);
-    fc.assert(fc.property(textOf('a', 'b', longRun), textOf('a', 'b', '?', '*', '*', longRun), matchesRegExp), {
+    await fc.assert(fc.property(textOf('a', 'b', longRun), textOf('a', 'b', '?', '*', '*', longRun), matchesRegExp), {
       numRuns: 3000,
     });
     expect(matchesGlob(`b${longRun}b${longRun}${longRun}cb`, `*${longRun}?${longRun}${longRun}c*`)).to.equal(true);

@@ -175,10 +175,10 @@ describe('metric name pattern', () => {
     expect(matches('*', '')).to.equal(true);
   });
 
-  it('matches wildcards like the equivalent regular expression, for random patterns and names', () => {
+  it('matches wildcards like the equivalent regular expression, for random patterns and names', async () => {
     const nameStrings = fc.string({ unit: fc.constantFrom('a', 'b', '_'), maxLength: 12 });
     const patterns = fc.string({ unit: fc.constantFrom('a', 'b', '*', '?'), maxLength: 8 });
-    fc.assert(
+    await fc.assert(
       fc.property(nameStrings, patterns, (name, pattern) => {
         fc.pre(/[*?]/.test(pattern));
         const source = pattern.replaceAll('*', '.*').replaceAll('?', '.');

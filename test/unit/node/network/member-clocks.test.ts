@@ -49,12 +49,12 @@ describe('the wall-clock time agreed by a majority', () => {
     expect(agreedTimeOf({ n4: WALL_TIME_MS, n5: WALL_TIME_MS, n6: WALL_TIME_MS }, joint)).to.equal(undefined);
   });
 
-  it('stays within the range of the correct clocks if a minority is wrong, and never exceeds it if some clocks are unknown', () => {
+  it('stays within the range of the correct clocks if a minority is wrong, and never exceeds it if some clocks are unknown', async () => {
     const arbitraryTime = fc.oneof(
       fc.nat(2 ** 45),
       fc.integer({ min: -100_000, max: 100_000 }).map((offset) => WALL_TIME_MS + offset),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.integer({ min: 1, max: 4 }),
         fc.func(arbitraryTime),

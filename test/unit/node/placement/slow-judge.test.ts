@@ -171,7 +171,7 @@ describe('judge of slow members', () => {
     expect(trial.run(1, DISTANT, FAST)).to.deep.equal([]);
   });
 
-  it('never finds more than a minority slow, and ends all verdicts once all members are fast', () => {
+  it('never finds more than a minority slow, and ends all verdicts once all members are fast', async () => {
     const property = fc.property(anyEpisodes, (episodes) => {
       const trial = new Trial();
       for (const [rounds, conditions] of episodes)
@@ -179,27 +179,27 @@ describe('judge of slow members', () => {
       const allFast = episodes[0]?.[1].map(() => FAST) ?? [];
       expect(trial.run(10 * 2 ** Math.min(5, trial.verdicts.length), ...allFast)).to.deep.equal([]);
     });
-    fc.assert(property, SEEDED);
+    await fc.assert(property, SEEDED);
   });
 
-  it('finds no member slow if all living members are equally slow', () => {
+  it('finds no member slow if all living members are equally slow', async () => {
     const property = fc.property(anyCondition, fc.array(fc.boolean(), { maxLength: 7 }), (condition, deaths) => {
       expect(new Trial().run(15, ...deaths.map((isDead) => (isDead ? DEAD : condition)))).to.deep.equal([]);
     });
-    fc.assert(property, SEEDED);
+    await fc.assert(property, SEEDED);
   });
 
-  it('ignores any disturbance of fewer than ten rounds', () => {
+  it('ignores any disturbance of fewer than ten rounds', async () => {
     const property = fc.property(anySize.chain(anyConditions), (conditions) => {
       const trial = new Trial();
       trial.run(9, ...conditions);
       trial.run(15, ...conditions.map(() => FAST));
       expect(trial.verdicts).to.deep.equal([]);
     });
-    fc.assert(property, SEEDED);
+    await fc.assert(property, SEEDED);
   });
 
-  it('finds exactly the members of any distant minority', () => {
+  it('finds exactly the members of any distant minority', async () => {
     const anyMinority = fc
       .array(fc.option(fc.integer({ min: 50, max: 1000 }), { freq: 2 }), { minLength: 3, maxLength: 7 })
       .filter((delays) => 2 * delays.filter((ms) => ms !== null).length < delays.length);
@@ -207,6 +207,6 @@ describe('judge of slow members', () => {
       const slow = new Trial().run(13, ...delays.map((ms) => ({ median_ms: ms ?? 0 })));
       expect(slow).to.deep.equal(delays.flatMap((ms, index) => (ms === null ? [] : `n${index + 1}`)));
     });
-    fc.assert(property, SEEDED);
+    await fc.assert(property, SEEDED);
   });
 });

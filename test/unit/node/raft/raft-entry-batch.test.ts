@@ -57,8 +57,8 @@ describe('memory of Raft entry batches', () => {
 });
 
 describe('Raft entry batch', () => {
-  it('round-trips through encoding and decoding', () => {
-    fc.assert(
+  it('round-trips through encoding and decoding', async () => {
+    await fc.assert(
       fc.property(anyBatch, ({ run: batch, entries }) => {
         expect(decodeEntryBatch(bytesOf(batch))).to.deep.equal(batch);
         expect(entriesOf(batch)).to.deep.equal(
@@ -69,8 +69,8 @@ describe('Raft entry batch', () => {
     );
   });
 
-  it('iterates over exactly the entries in an index range', () => {
-    fc.assert(
+  it('iterates over exactly the entries in an index range', async () => {
+    await fc.assert(
       fc.property(anyBatch, fc.nat(25), fc.nat(25), ({ run: batch, entries }, skip, count) => {
         const from = batch.first + skip;
         const expected = entries
@@ -81,8 +81,8 @@ describe('Raft entry batch', () => {
     );
   });
 
-  it('slices into a valid batch with its own bytes, the same time and no disk location', () => {
-    fc.assert(
+  it('slices into a valid batch with its own bytes, the same time and no disk location', async () => {
+    await fc.assert(
       fc.property(anyBatch, fc.nat(), fc.nat(), ({ run: batch }, a, b) => {
         const from = batch.first + (a % batch.count);
         const to = from + (b % (lastIndexOf(batch) - from + 1));
@@ -112,19 +112,19 @@ describe('Raft entry batch', () => {
     expect(() => sliceBatch({ ...batch, bytes: null }, 2, 2)).to.throw(EntryBatchError);
   });
 
-  it('throws no other error type than its own when decoding random bytes', () => {
+  it('throws no other error type than its own when decoding random bytes', async () => {
     const garbage = fc.uint8Array({ maxLength: 200 }).map((bytes) => Buffer.from(bytes));
-    fc.assert(fc.property(garbage, expectDecodesOrRejects), { numRuns: 2000 });
+    await fc.assert(fc.property(garbage, expectDecodesOrRejects), { numRuns: 2000 });
   });
 
-  it('either decodes or throws its own error type if some bytes are corrupt', () => {
+  it('either decodes or throws its own error type if some bytes are corrupt', async () => {
     const changes = fc.array(fc.tuple(fc.nat(), fc.nat(255)), { minLength: 1, maxLength: 4 });
     const changed = fc.tuple(anyBatch, changes, fc.nat(3)).map(([{ run: batch }, bytes, cut]) => {
       const copy = Buffer.from(bytesOf(batch));
       for (const [at, value] of bytes) copy[at % copy.length] = value;
       return copy.subarray(0, copy.length - cut);
     });
-    fc.assert(fc.property(changed, expectDecodesOrRejects), { numRuns: 2000 });
+    await fc.assert(fc.property(changed, expectDecodesOrRejects), { numRuns: 2000 });
   });
 
   it("references the network frame's memory only if the batch is large and fills the frame, and is otherwise copied", () => {

@@ -167,10 +167,10 @@ describe('delayed, duplicated or reordered Raft appends', () => {
     expect(core.startWrite().pendingWrites, 'nothing is rewritten').to.deep.equal([]);
   });
 
-  it("make the follower converge on the leader's log in any order, and commit only what the leader committed", () => {
+  it("make the follower converge on the leader's log in any order, and commit only what the leader committed", async () => {
     const terms = fc.array(fc.nat(1), { minLength: 1, maxLength: 8 });
     const order = fc.array(fc.tuple(fc.nat(), fc.nat(3), fc.nat()), { maxLength: 40 });
-    fc.assert(
+    await fc.assert(
       fc.property(terms, order, fc.nat(8), fc.nat(), (steps, messages, commit, other) => {
         let term = 1;
         const log = steps.map((step) => (term += step));

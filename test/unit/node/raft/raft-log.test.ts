@@ -28,8 +28,8 @@ const TRUNCATE_TO_START_COMMANDS: LogCommand[] = [
 ];
 
 describe('RaftLog', () => {
-  it('matches a plain array under random appends, truncations, writes, evictions and loads', () => {
-    fc.assert(
+  it('matches a plain array under random appends, truncations, writes, evictions and loads', async () => {
+    await fc.assert(
       fc.property(
         fc.array(anyLogCommand, { minLength: 1, maxLength: 60 }),
         fc.constantFrom(0, 150, 1 << 20),
@@ -73,9 +73,9 @@ describe('RaftLog', () => {
     expect(held).to.be.below(2 * logs.reduce((sum, { cachedBytes }) => sum + cachedBytes, 0) + 100_000);
   });
 
-  it('finds the highest index up to a limit whose term is at most a given term', () => {
+  it('finds the highest index up to a limit whose term is at most a given term', async () => {
     const term = fc.array(fc.nat(2), { maxLength: 12 });
-    fc.assert(
+    await fc.assert(
       fc.property(term, fc.nat(15), fc.nat(30), (steps, index, limit) => {
         let sum = 1;
         const terms = steps.map((step) => (sum += step));

@@ -306,8 +306,8 @@ describe('steps from one Raft configuration to another', () => {
     .map(([voters, learners]): Members => ({ voters, learners: learners.filter((id) => !voters.includes(id)) }));
   const sorted = ({ voters, learners }: Members) => [[...voters].sort(), [...learners].sort()];
 
-  it('reaches the target in at most four steps, each sharing a voter set with the previous one', () => {
-    fc.assert(
+  it('reaches the target in at most four steps, each sharing a voter set with the previous one', async () => {
+    await fc.assert(
       fc.property(members, members, (initial, target) => {
         let current: Configuration = { ...initial, outgoing: [] };
         for (let steps = 0; ; steps++) {

@@ -72,13 +72,13 @@ describe('Raft replication progress of a follower', () => {
     expect(replicate.isStaleRejection(4), 'a matched index cannot be rejected').to.equal(true);
   });
 
-  it('never resends acknowledged entries or lowers the match index, in any order of events', () => {
+  it('never resends acknowledged entries or lowers the match index, in any order of events', async () => {
     const event = fc.oneof(
       fc.record({ do: fc.constant('send' as const), count: fc.nat(4) }),
       fc.record({ do: fc.constant('ack' as const), match: fc.nat(20) }),
       fc.record({ do: fc.constant('probe' as const), next: fc.nat(20) }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(event), (events) => {
         const progress = probingProgress(3);
         let highestAcked = 0;

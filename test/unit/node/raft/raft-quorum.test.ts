@@ -13,8 +13,8 @@ const anyConfiguration: fc.Arbitrary<Configuration> = fc.record({
 });
 
 describe('Raft quorum', () => {
-  it('requires more than half of the voters in a simple configuration', () => {
-    fc.assert(
+  it('requires more than half of the voters in a simple configuration', async () => {
+    await fc.assert(
       fc.property(anyNodeIds(1), anyNodeIds(0), anyNodeIds(0), (voters, learners, set) => {
         const has = voters.filter((id) => set.includes(id)).length;
         expect(isQuorum({ voters, outgoing: [], learners }, (id) => set.includes(id))).to.equal(
@@ -24,8 +24,8 @@ describe('Raft quorum', () => {
     );
   });
 
-  it('requires a majority of both voter sets in a joint configuration', () => {
-    fc.assert(
+  it('requires a majority of both voter sets in a joint configuration', async () => {
+    await fc.assert(
       fc.property(anyConfiguration, anyNodeIds(0), (configuration, set) => {
         const hasMajority = (voters: readonly string[]) =>
           isQuorum({ voters, outgoing: [], learners: [] }, (id) => set.includes(id));
@@ -37,8 +37,8 @@ describe('Raft quorum', () => {
     );
   });
 
-  it('shares a voter with every other quorum of the same configuration', () => {
-    fc.assert(
+  it('shares a voter with every other quorum of the same configuration', async () => {
+    await fc.assert(
       fc.property(anyConfiguration, anyNodeIds(0), anyNodeIds(0), (configuration, a, b) => {
         fc.pre(isQuorum(configuration, (id) => a.includes(id)) && isQuorum(configuration, (id) => b.includes(id)));
         const common = a.filter((id) => b.includes(id));
@@ -47,8 +47,8 @@ describe('Raft quorum', () => {
     );
   });
 
-  it('shares a voter between any joint quorum and any quorum of the new voters alone', () => {
-    fc.assert(
+  it('shares a voter between any joint quorum and any quorum of the new voters alone', async () => {
+    await fc.assert(
       fc.property(anyConfiguration, anyNodeIds(0), anyNodeIds(0), (joint, a, b) => {
         const newVotersOnly: Configuration = { voters: joint.voters, outgoing: [], learners: [] };
         fc.pre(isQuorum(joint, (id) => a.includes(id)) && isQuorum(newVotersOnly, (id) => b.includes(id)));
@@ -59,9 +59,9 @@ describe('Raft quorum', () => {
 });
 
 describe('Raft vote tally', () => {
-  it('is won if a quorum grants, lost if no quorum can still grant, and otherwise open', () => {
+  it('is won if a quorum grants, lost if no quorum can still grant, and otherwise open', async () => {
     const votes = fc.dictionary(fc.constantFrom(...NODE_IDS), fc.boolean());
-    fc.assert(
+    await fc.assert(
       fc.property(anyConfiguration, votes, (configuration, cast) => {
         const has = (id: string, open: boolean) => cast[id] ?? open;
         const won = isQuorum(configuration, (id) => has(id, false));
@@ -73,9 +73,9 @@ describe('Raft vote tally', () => {
 });
 
 describe('Raft quorum index', () => {
-  it('is the highest index that a quorum has reached', () => {
+  it('is the highest index that a quorum has reached', async () => {
     const values = fc.array(fc.nat(9), { minLength: NODE_IDS.length, maxLength: NODE_IDS.length });
-    fc.assert(
+    await fc.assert(
       fc.property(anyConfiguration, values, (configuration, matchIndexes) => {
         const indexOf = (id: string) => matchIndexes[NODE_IDS.indexOf(id)] ?? 0;
         let expected = 0;
@@ -86,9 +86,9 @@ describe('Raft quorum index', () => {
     );
   });
 
-  it('is the same for a simple configuration and a joint one with two equal voter sets', () => {
+  it('is the same for a simple configuration and a joint one with two equal voter sets', async () => {
     const values = fc.array(fc.nat(9), { minLength: NODE_IDS.length, maxLength: NODE_IDS.length });
-    fc.assert(
+    await fc.assert(
       fc.property(anyNodeIds(1), values, (voters, matchIndexes) => {
         const indexOf = (id: string) => matchIndexes[NODE_IDS.indexOf(id)] ?? 0;
         const simple = quorumValue({ voters, outgoing: [], learners: [] }, indexOf);

@@ -24,9 +24,9 @@ describe('pending requests by correlation ID', () => {
     expect(requests.get(cancelled)).to.equal(undefined);
   });
 
-  it('behaves like a Map under random additions and removals', () => {
+  it('behaves like a Map under random additions and removals', async () => {
     const steps = fc.array(fc.oneof(fc.constant('add' as const), fc.nat()), { maxLength: 600 });
-    fc.assert(
+    await fc.assert(
       fc.property(steps, (operations) => {
         const requests = new RequestTable<number>();
         const model = new Map<number, number>();
@@ -82,9 +82,9 @@ describe('pending requests by correlation ID', () => {
 });
 
 describe('queue of values ordered by log index', () => {
-  it('behaves like a Map under random additions and removals', () => {
+  it('behaves like a Map under random additions and removals', async () => {
     const steps = fc.array(fc.record({ add: fc.nat(3), take: fc.nat(3) }), { maxLength: 300 });
-    fc.assert(
+    await fc.assert(
       fc.property(steps, (operations) => {
         const values = new IndexQueue<number>();
         let model: [number, number][] = [];

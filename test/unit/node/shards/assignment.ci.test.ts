@@ -43,8 +43,8 @@ describe('assignment of shard replicas to nodes', () => {
     burdens: fc.array(fc.integer({ min: -9, max: 9 }), { minLength: 1, maxLength: 4 }),
   });
 
-  it('finds the cheapest assignment, and throws if none exists', () => {
-    fc.assert(
+  it('finds the cheapest assignment, and throws if none exists', async () => {
+    await fc.assert(
       fc.property(anyAssignmentCase, ({ shards, copies, burdens: unsortedCosts }) => {
         const loadCosts = unsortedCosts.toSorted((a, b) => a - b);
         let assignments: CandidateNode[][][] = [[]];

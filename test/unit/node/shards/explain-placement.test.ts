@@ -23,8 +23,8 @@ describe('placement explanation', () => {
     });
   });
 
-  it('gives every examined node the verdict `chosen` or `full` directly after bootstrap', () => {
-    fc.assert(
+  it('gives every examined node the verdict `chosen` or `full` directly after bootstrap', async () => {
+    await fc.assert(
       fc.property(anyNodes, fc.constantFrom(1, 32, 64), fc.string(), (nodes, shards, name) => {
         const placements = planLayout(bootstrapLayout(shards, nodes), nodes);
         const { group, replicaVerdicts, leaderVerdicts } = explainPlacement(name, placements, nodes);

@@ -7,8 +7,8 @@ import { anyNodes, NINE_NODES } from '../../../support/node/placement-helpers.js
 const SAMPLE_KEYS = Array.from({ length: 2000 }, (_, i) => `key ${i}`);
 
 describe('hash ring', () => {
-  it('lists every node once for any key, regardless of the order in which the nodes were added', () => {
-    fc.assert(
+  it('lists every node once for any key, regardless of the order in which the nodes were added', async () => {
+    await fc.assert(
       fc.property(anyNodes, fc.string(), (nodes, key) => {
         const order = nodesAfter(createHashRing(nodes), key);
         expect(order.toSorted()).to.deep.equal(nodes.toSorted());
@@ -29,8 +29,8 @@ describe('hash ring', () => {
     }
   });
 
-  it('preserves the order of the remaining nodes when a node is removed', () => {
-    fc.assert(
+  it('preserves the order of the remaining nodes when a node is removed', async () => {
+    await fc.assert(
       fc.property(anyNodes, fc.constantFrom(...NINE_NODES), fc.string(), (nodes, removed, key) => {
         const remaining = nodes.filter((node) => node !== removed);
         expect(nodesAfter(createHashRing(remaining), key)).to.deep.equal(

@@ -35,8 +35,8 @@ for (const shardCount of [1, 32, 64])
         PROPERTY_OPTIONS,
       );
 
-    it('gives each shard the requested replicas (at most one per node) and a leader among them, from any layout', () => {
-      fc.assert(
+    it('gives each shard the requested replicas (at most one per node) and a leader among them, from any layout', async () => {
+      await fc.assert(
         fc.property(anyLayout(shardCount), anyNodes, fc.integer({ min: 1, max: 5 }), (state, nodes, copies) => {
           const planned = planPlacements(state, nodes, copies);
           expect(planned).to.have.length(shardCount);
@@ -50,8 +50,8 @@ for (const shardCount of [1, 32, 64])
       );
     });
 
-    it('gives no node more than 1.25 times the mean of replicas or leaders, from any layout', () => {
-      fc.assert(
+    it('gives no node more than 1.25 times the mean of replicas or leaders, from any layout', async () => {
+      await fc.assert(
         fc.property(anyLayout(shardCount), anyNodes, (state, nodes) => {
           const { held, led } = nodeLoads(planLayout(state, nodes), nodes);
           expect(Math.max(...held)).to.be.at.most(
@@ -63,15 +63,15 @@ for (const shardCount of [1, 32, 64])
       );
     });
 
-    it('keeps the replica counts of any two nodes within two of each other', () => {
-      forEachChange(({ layoutBefore, nodesAfter }) => {
+    it('keeps the replica counts of any two nodes within two of each other', async () => {
+      await forEachChange(({ layoutBefore, nodesAfter }) => {
         const { held } = nodeLoads(planLayout(layoutBefore, nodesAfter), nodesAfter);
         expect(Math.max(...held) - Math.min(...held)).to.be.at.most(2);
       });
     });
 
-    it('moves replicas only to a joining node, and no more than its share', () => {
-      forEachChange(({ layoutBefore, nodesBefore, nodesAfter, changedNode }) => {
+    it('moves replicas only to a joining node, and no more than its share', async () => {
+      await forEachChange(({ layoutBefore, nodesBefore, nodesAfter, changedNode }) => {
         if (nodesAfter.length < nodesBefore.length) return;
         const moved = replicaMoves(layoutBefore, planLayout(layoutBefore, nodesAfter));
         expect(moved.filter((move) => move.node !== changedNode)).to.deep.equal([]);
@@ -81,8 +81,8 @@ for (const shardCount of [1, 32, 64])
       });
     });
 
-    it("moves only the lost node's replicas when a node leaves", () => {
-      forEachChange(({ layoutBefore, nodesBefore, nodesAfter }) => {
+    it("moves only the lost node's replicas when a node leaves", async () => {
+      await forEachChange(({ layoutBefore, nodesBefore, nodesAfter }) => {
         if (nodesAfter.length > nodesBefore.length) return;
         const left = layoutBefore.flatMap(({ replicas }) => replicas.filter((id) => nodesAfter.includes(id)));
         const missing = shardCount * Math.min(REPLICA_COUNT, nodesAfter.length) - left.length;
@@ -119,13 +119,13 @@ for (const shardCount of [1, 32, 64])
       }
     });
 
-    it('returns the same plan from any partially applied state of that plan', () => {
+    it('returns the same plan from any partially applied state of that plan', async () => {
       // Each shard is unchanged, has its new replicas added, or also has its old replicas removed.
       const progress = fc.array(fc.constantFrom('before', 'added', 'done'), {
         minLength: shardCount,
         maxLength: shardCount,
       });
-      fc.assert(
+      await fc.assert(
         fc.property(anyLayout(shardCount), anyNodes, progress, (state, nodes, steps) => {
           const planned = planLayout(state, nodes);
           const between: ShardLayout = state.map((before, shard) => {
@@ -140,9 +140,9 @@ for (const shardCount of [1, 32, 64])
       );
     });
 
-    it("moves no more replicas if it replans after each shard's move than if it plans once, even as members change", () => {
-      const order = fc.infiniteStream(fc.nat());
-      fc.assert(
+    it("moves no more replicas if it replans after each shard's move than if it plans once, even as members change", async () => {
+      const order = fc.iterator(fc.nat(), { minLength: Number.POSITIVE_INFINITY });
+      await fc.assert(
         fc.property(
           anyLayout(shardCount),
           fc.array(anyNodes, { minLength: 1, maxLength: 3 }),
@@ -175,8 +175,8 @@ for (const shardCount of [1, 32, 64])
       );
     });
 
-    it('keeps the replicas of a node that is down, and adds none to it if there are enough other nodes', () => {
-      fc.assert(
+    it('keeps the replicas of a node that is down, and adds none to it if there are enough other nodes', async () => {
+      await fc.assert(
         fc.property(anyLayout(shardCount), anyNodes, fc.subarray(NINE_NODES), (state, nodes, down) => {
           const planned = planPlacements(state, nodes, REPLICA_COUNT, down);
           const isAvailable = (node: string) => nodes.includes(node) && !down.includes(node);
@@ -194,8 +194,8 @@ for (const shardCount of [1, 32, 64])
       );
     });
 
-    it('does not depend on the order of the node list', () => {
-      fc.assert(
+    it('does not depend on the order of the node list', async () => {
+      await fc.assert(
         fc.property(anyLayout(shardCount), anyNodes, (state, nodes) => {
           expect(planLayout(state, nodes)).to.deep.equal(planLayout(state, nodes.toSorted()));
         }),

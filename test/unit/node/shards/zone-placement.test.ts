@@ -48,8 +48,8 @@ function subsetsOfSize<T>(items: readonly T[], count: number): T[][] {
 }
 
 describe('shard placement with zones', () => {
-  it('spreads every shard as evenly as the zones allow, and keeps the plan stable while it is carried out', () => {
-    fc.assert(
+  it('spreads every shard as evenly as the zones allow, and keeps the plan stable while it is carried out', async () => {
+    await fc.assert(
       fc.property(anyZoneLayout(), anyReplicationFactor, anyLayout(6), fc.nat(6), (zones, replicas, state, done) => {
         const { nodes, zoneOf } = parseZoneLayout(zones);
         const planned = planPlacements(state, nodes, replicas, [], zoneOf);
@@ -66,8 +66,8 @@ describe('shard placement with zones', () => {
     );
   });
 
-  it('adds no replica on a node that is down while enough nodes are up, and converges', () => {
-    fc.assert(
+  it('adds no replica on a node that is down while enough nodes are up, and converges', async () => {
+    await fc.assert(
       fc.property(
         anyZoneLayout(),
         anyReplicationFactor,
@@ -86,12 +86,12 @@ describe('shard placement with zones', () => {
     );
   });
 
-  it('finds the cheapest assignment of replicas that respects the limit of replicas per zone', () => {
+  it('finds the cheapest assignment of replicas that respects the limit of replicas per zone', async () => {
     const costs = fc.array(fc.array(fc.integer({ min: -5, max: 5 }), { minLength: 6, maxLength: 6 }), {
       minLength: 1,
       maxLength: 3,
     });
-    fc.assert(
+    await fc.assert(
       fc.property(anyZoneLayout(6), fc.integer({ min: 1, max: 4 }), costs, (zones, factor, table) => {
         const { nodes, zoneOf } = parseZoneLayout(zones);
         const replicas = Math.min(factor, nodes.length);
@@ -163,8 +163,8 @@ describe("choice of the coordination group's voters with zones", () => {
   const candidates = (nodes: readonly string[], down: readonly string[] = []) =>
     nodes.map((id, since) => ({ id, since, isUp: !down.includes(id), isLost: false }));
 
-  it('tolerates as many node and zone failures as the shards do, and is stable when repeated', () => {
-    fc.assert(
+  it('tolerates as many node and zone failures as the shards do, and is stable when repeated', async () => {
+    await fc.assert(
       fc.property(anyZoneLayout(), anyReplicationFactor, fc.subarray(NINE_NODES), (zones, replicas, currentVoters) => {
         const { nodes, zoneOf } = parseZoneLayout(zones);
         const voters = chooseVoters(candidates(nodes), currentVoters, replicas, zoneOf);
@@ -200,8 +200,8 @@ describe('file write quorum', () => {
       }
   });
 
-  it('stays reachable and keeps a copy after every failure that the shards survive', () => {
-    fc.assert(
+  it('stays reachable and keeps a copy after every failure that the shards survive', async () => {
+    await fc.assert(
       fc.property(anyZoneLayout(), anyReplicationFactor, (zones, replicas) => {
         const { nodes, zoneOf } = parseZoneLayout(zones);
         const quorum = fileQuorumOf(nodes, zoneOf, replicas);

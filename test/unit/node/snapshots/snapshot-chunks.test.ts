@@ -43,9 +43,9 @@ function roundTrip(rows: readonly StoredRow[]): { received: StoredRow[]; sizes: 
 }
 
 describe('snapshot chunking', () => {
-  it('reassembles rows of any size unchanged', () => {
+  it('reassembles rows of any size unchanged', async () => {
     const lengths = fc.array(fc.oneof(fc.nat(40), fc.nat(3 * CHUNK_BYTES)), { maxLength: 40 });
-    fc.assert(
+    await fc.assert(
       fc.property(lengths, (valueLengths) => {
         const rows = valueLengths.map((length, i) => ({
           key: Buffer.from(`row ${i}`),

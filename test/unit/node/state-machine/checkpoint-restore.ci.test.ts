@@ -184,8 +184,8 @@ const READS_BY_GROUP: Readonly<Record<GroupName, readonly (readonly [OperationNa
   s0: [['queue.size', []]],
 };
 
-function expectRestorable(group: GroupName, entries: fc.Arbitrary<TimedEntries>, runs: number): void {
-  fc.assert(
+async function expectRestorable(group: GroupName, entries: fc.Arbitrary<TimedEntries>, runs: number): Promise<void> {
+  await fc.assert(
     fc.property(entries, anyCheckpointPlan, (list, plan) => {
       const node = new CheckpointedReplica(group);
       list.forEach(([entry, ms], i) => {
@@ -253,22 +253,22 @@ const anyShardEntries: fc.Arbitrary<TimedEntries> = (() => {
 })();
 
 describe('state machine restored from a checkpoint', () => {
-  it('behaves like the original for sessions, locks, semaphores, fences and lock events', () => {
-    expectRestorable('c', anyLockSteps.map(lockEntries), 60);
+  it('behaves like the original for sessions, locks, semaphores, fences and lock events', async () => {
+    await expectRestorable('c', anyLockSteps.map(lockEntries), 60);
   });
 
-  it('behaves like the original for members and shard placements', () => {
+  it('behaves like the original for members and shard placements', async () => {
     const entries = anyMapSteps.map((list) => mapEntries(list).map((entry) => [entry, 0] as const));
-    expectRestorable('c', entries, 50);
+    await expectRestorable('c', entries, 50);
   });
 
-  it('behaves like the original for queues, waiters, cached responses, fences and session sweeps', () => {
-    expectRestorable('s0', anyShardEntries, 60);
+  it('behaves like the original for queues, waiters, cached responses, fences and session sweeps', async () => {
+    await expectRestorable('s0', anyShardEntries, 60);
   });
 
   for (const group of ['c', 's0'] as const)
-    it(`behaves like the original for arbitrary entries in group ${group}`, () => {
+    it(`behaves like the original for arbitrary entries in group ${group}`, async () => {
       const entries = fc.array(fc.tuple(anyEntry(group), fc.constantFrom(0, 0, 3)), { maxLength: 120, size: 'max' });
-      expectRestorable(group, entries, 30);
+      await expectRestorable(group, entries, 30);
     });
 });

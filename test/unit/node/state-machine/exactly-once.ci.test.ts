@@ -143,8 +143,8 @@ const anyClientSteps = fc.array(
 const anyOperationCycle = fc.array(fc.constantFrom('enqueue', 'dequeue', 'wait'), { minLength: 1, maxLength: 7 });
 
 describe('a shard whose clients randomly retry, reorder, cancel and confirm commands', () => {
-  it('runs each command at most once and in order, repeats its response, and neither loses nor duplicates a message', () => {
-    fc.assert(
+  it('runs each command at most once and in order, repeats its response, and neither loses nor duplicates a message', async () => {
+    await fc.assert(
       fc.property(anyClientSteps, anyOperationCycle, (list, kinds) => {
         const s0 = new TestReplica(createShardMachine('s0'));
         const tracker = new MessageTracker();

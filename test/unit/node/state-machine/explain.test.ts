@@ -262,8 +262,8 @@ describe('log entry descriptions', () => {
     expect(decodeEntry(encodeTickEntry())).to.deep.equal({ kind: 'tick' });
   });
 
-  it('returns short, printable text for arbitrary bytes', () => {
-    fc.assert(
+  it('returns short, printable text for arbitrary bytes', async () => {
+    await fc.assert(
       fc.property(fc.oneof(anyEntry('c'), anyEntry('s0')), (entry) => {
         const { command: text, bytes: length } = explainEntry(entry);
         expect([...text].length).to.be.within(1, 80);

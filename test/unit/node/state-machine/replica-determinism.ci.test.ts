@@ -20,8 +20,8 @@ describe('determinism of replicas', () => {
     group === 'c' ? createCoordinationMachine(tables).machine : createShardMachine('s0', tables);
 
   for (const group of ['c', 's0'] as const) {
-    it(`reaches the same state in Raft group ${group} from the same entries, despite restarts or rebuilt tables`, () => {
-      fc.assert(
+    it(`reaches the same state in Raft group ${group} from the same entries, despite restarts or rebuilt tables`, async () => {
+      await fc.assert(
         fc.property(
           fc.array(fc.tuple(anyEntry(group), fc.constantFrom(0, 0, 0, 3)), { maxLength: 120, size: 'max' }),
           fc.nat(120),

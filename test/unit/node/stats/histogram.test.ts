@@ -27,8 +27,8 @@ function exactQuantile(samples: readonly number[], q: number): number {
 }
 
 describe('histogram', () => {
-  it('never underestimates a quantile, and overestimates it by at most 12.5 % or 1', () => {
-    fc.assert(
+  it('never underestimates a quantile, and overestimates it by at most 12.5 % or 1', async () => {
+    await fc.assert(
       fc.property(anySamples, fc.double({ min: 0, max: 1, noNaN: true }), (samples, q) => {
         const estimate = histogramOf(samples).quantile(q);
         const expected = exactQuantile(samples, q);
@@ -39,8 +39,8 @@ describe('histogram', () => {
     );
   });
 
-  it('reports the exact maximum, count and sum', () => {
-    fc.assert(
+  it('reports the exact maximum, count and sum', async () => {
+    await fc.assert(
       fc.property(anySamples, (samples) => {
         const histogram = histogramOf(samples);
         expect(histogram.quantile(1)).to.equal(Math.max(...samples));
@@ -50,8 +50,8 @@ describe('histogram', () => {
     );
   });
 
-  it("counts in each bucket exactly the values up to the bucket's bound", () => {
-    fc.assert(
+  it("counts in each bucket exactly the values up to the bucket's bound", async () => {
+    await fc.assert(
       fc.property(anySamples, (samples) => {
         for (const [bound, count] of histogramOf(samples).buckets())
           expect(count, `${bound}`).to.equal(samples.filter((value) => value <= bound).length);

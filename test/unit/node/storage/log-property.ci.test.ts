@@ -209,8 +209,8 @@ class LogModelHarness {
 }
 
 describe('write-ahead log under random operations', () => {
-  it('keeps every entry not released for compaction, recovers from each checkpoint, and deletes unneeded segments', () => {
-    fc.assert(
+  it('keeps every entry not released for compaction, recovers from each checkpoint, and deletes unneeded segments', async () => {
+    await fc.assert(
       fc.property(fc.array(anyLogStep, { maxLength: 50 }), (steps) => {
         const harness = new LogModelHarness();
         for (const action of steps) harness.applyStep(action);

@@ -272,7 +272,7 @@ describe('write-ahead log', () => {
     rmSync(root, { recursive: true });
   });
 
-  it('keeps every acknowledged entry through random appends, crashes and power failures', () => {
+  it('keeps every acknowledged entry through random appends, crashes and power failures', async () => {
     const step = fc.oneof(
       {
         weight: 8,
@@ -288,7 +288,7 @@ describe('write-ahead log', () => {
         }),
       },
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 40 }), (steps) => {
         fixture = new LogFixture(4096).open();
         const acknowledged: number[] = [];

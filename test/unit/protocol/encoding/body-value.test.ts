@@ -11,8 +11,8 @@ import { arbitraryValue } from '../../../support/protocol/wire-arbitraries.js';
 const fromHex = (hex: string) => Buffer.from(hex.replaceAll(' ', ''), 'hex');
 
 describe('message body decoding', () => {
-  it('round-trips any value that a JavaScript client encoded', () => {
-    fc.assert(
+  it('round-trips any value that a JavaScript client encoded', async () => {
+    await fc.assert(
       fc.property(arbitraryValue, (value) => {
         expect(decodeBody(encode(value))).to.deep.equal(value);
         expect(decodePlainBody(encode(value))).to.deep.equal(value);
@@ -63,7 +63,7 @@ describe('message body decoding', () => {
     expect(decodePlainBody(encode({ 'a\ufffd': 1 }))).to.deep.equal({ 'a\ufffd': 1 });
   });
 
-  it('never throws on random bytes', () => {
-    fc.assert(fc.property(fc.uint8Array({ maxLength: 60 }), (random) => void decodeBody(Buffer.from(random))));
+  it('never throws on random bytes', async () => {
+    await fc.assert(fc.property(fc.uint8Array({ maxLength: 60 }), (random) => void decodeBody(Buffer.from(random))));
   });
 });

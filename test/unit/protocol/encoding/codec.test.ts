@@ -45,15 +45,15 @@ function nestedValue(depth: number): unknown {
 }
 
 describe('MessagePack encode and decode', () => {
-  it('round-trips every supported value', () => {
-    fc.assert(
+  it('round-trips every supported value', async () => {
+    await fc.assert(
       fc.property(arbitraryValue, (value) => {
         expect(decode(encode(value))).to.deep.equal(value);
       }),
     );
   });
 
-  it('encodes simple values on the fast path to the same bytes as msgpack-lite', () => {
+  it('encodes simple values on the fast path to the same bytes as msgpack-lite', async () => {
     const bytes = Buffer.alloc(300, 7);
     for (const value of [
       -0,
@@ -67,11 +67,11 @@ describe('MessagePack encode and decode', () => {
       [],
     ])
       expectSameAsMsgpackLite(value);
-    fc.assert(fc.property(anyFastPathValue, expectSameAsMsgpackLite));
+    await fc.assert(fc.property(anyFastPathValue, expectSameAsMsgpackLite));
   });
 
-  it('decodes values as msgpack-lite does, and either decodes corrupt input identically or rejects it', () => {
-    fc.assert(
+  it('decodes values as msgpack-lite does, and either decodes corrupt input identically or rejects it', async () => {
+    await fc.assert(
       fc.property(fc.oneof(anyFastPathValue, arbitraryValue), fc.nat(), fc.nat(255), (value, position, byte) => {
         const bytes = msgpack.encode(value);
         expect(decode(bytes)).to.deep.equal(value);
@@ -104,8 +104,8 @@ describe('MessagePack encode and decode', () => {
     expect(buffer.toString()).to.equal('abc');
   });
 
-  it('returns encoded buffers that later calls do not overwrite', () => {
-    fc.assert(
+  it('returns encoded buffers that later calls do not overwrite', async () => {
+    await fc.assert(
       fc.property(fc.array(arbitraryValue, { minLength: 2 }), (values) => {
         const encoded = values.map(encode);
         const hexBefore = encoded.map((bytes) => bytes.toString('hex'));
@@ -187,16 +187,16 @@ describe('MessagePack encode and decode', () => {
     expect(encodeErrorOf(map(LIMITS.items_max / 2))).to.match(/items/);
   });
 
-  it('decodes every value that the encoder accepts', () => {
-    fc.assert(
+  it('decodes every value that the encoder accepts', async () => {
+    await fc.assert(
       fc.property(fc.anything({ withBigInt: true, withMap: true, withSet: true, withDate: true }), (value) => {
         if (encodeErrorOf(value) === 'accepted') expect(() => decode(encode(value))).to.not.throw();
       }),
     );
   });
 
-  it('decodes arbitrary bytes to a value or fails with BAD_MESSAGE', () => {
-    fc.assert(
+  it('decodes arbitrary bytes to a value or fails with BAD_MESSAGE', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 100 }), (bytes) => {
         try {
           decode(Buffer.from(bytes));

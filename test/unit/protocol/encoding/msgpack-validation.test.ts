@@ -120,9 +120,9 @@ describe('input validation of the MessagePack decoder', () => {
       expect(validationResult(integer(0xd3, bad)), String(bad)).to.match(/2\^53/);
   });
 
-  it('accepts random bytes only if they decode', () => {
+  it('accepts random bytes only if they decode', async () => {
     const random = fc.uint8Array({ maxLength: 60 }).map((input) => Buffer.from(input));
-    fc.assert(
+    await fc.assert(
       fc.property(random, (input) => {
         if (validationResult(input) === 'accepted') expect(decode(input)).to.deep.equal(msgpack.decode(input));
       }),
@@ -130,9 +130,9 @@ describe('input validation of the MessagePack decoder', () => {
     );
   });
 
-  it('accepts every plain value that the encoder produces', () => {
+  it('accepts every plain value that the encoder produces', async () => {
     const plain = fc.object({ values: [fc.string(), fc.integer(), fc.boolean(), fc.constant(null), fc.double()] });
-    fc.assert(
+    await fc.assert(
       fc.property(plain, (value) => {
         fc.pre(!JSON.stringify(value).includes('"__proto__"'));
         expect(validationResult(Buffer.from(msgpack.encode(value)))).to.equal('accepted');

@@ -27,7 +27,7 @@ class SampleClass {
 }
 
 describe('encoding of user values', () => {
-  it('produces the same bytes as the strict codec for values that the codec accepts', () => {
+  it('produces the same bytes as the strict codec for values that the codec accepts', async () => {
     const hasBytesOfCodec = (value: unknown) => {
       let expected: Buffer;
       try {
@@ -38,7 +38,7 @@ describe('encoding of user values', () => {
       return encodeValue(value).equals(expected);
     };
     const anything = fc.anything({ withNullPrototype: true, withSparseArray: true, stringUnit: 'grapheme' });
-    fc.assert(fc.property(anything, hasBytesOfCodec), { numRuns: 300 });
+    await fc.assert(fc.property(anything, hasBytesOfCodec), { numRuns: 300 });
     const sizes = [0, 15, 16, 31, 32, 254, 255, 256, 65_535, 65_536];
     const numbers = [5, 7, 8, 15, 16, 31, 32, 53].flatMap((bits) => [2 ** bits - 1, 2 ** bits, 2 ** bits + 1]);
     const objectWithUndefined = (size: number) =>
@@ -75,13 +75,13 @@ describe('encoding of user values', () => {
     it(`behaves like JSON for ${name}`, () =>
       expect(roundTrip(value)).to.deep.equal(JSON.parse(JSON.stringify(value))));
 
-  it('preserves every valid Date at any depth', () => {
+  it('preserves every valid Date at any depth', async () => {
     const edges = [0, 1, -1, -999, -1000, 2 ** 32 * 1000, 2 ** 34 * 1000 - 1, 2 ** 34 * 1000, 8.64e15, -8.64e15 + 1];
     const check = (date: Date) => {
       for (const value of [date, { a: [{ date }] }]) expect(roundTrip(value)).to.deep.equal(value);
     };
     for (const ms of edges) check(new Date(ms));
-    fc.assert(fc.property(fc.date({ noInvalidDate: true }), check));
+    await fc.assert(fc.property(fc.date({ noInvalidDate: true }), check));
   });
 
   it('writes a Date as the shortest standard MessagePack timestamp', () => {

@@ -36,9 +36,9 @@ describe('connection', () => {
       expect(fixture.server.messages).to.deep.equal([CLIENT_MESSAGE, PEER_MESSAGE]);
     });
 
-    it("rejects a message that the sender's role must not send, without passing it to the handler", () => {
+    it("rejects a message that the sender's role must not send, without passing it to the handler", async () => {
       const roles = fc.constantFrom<'client' | 'peer'>('client', 'peer');
-      fc.assert(
+      await fc.assert(
         fc.property(roles, anyMessage, (role, message) => {
           const { sender } = MESSAGES[message.kind];
           fc.pre(sender !== role && !['ping', 'pong', 'refused'].includes(message.kind));
@@ -84,9 +84,9 @@ describe('connection', () => {
   });
 
   describe('arbitrary input', () => {
-    it('closes exactly once with a protocol error on random bytes, before or after the hello', () => {
+    it('closes exactly once with a protocol error on random bytes, before or after the hello', async () => {
       const garbage = fc.array(fc.uint8Array({ minLength: 1, maxLength: 40 }), { minLength: 1, maxLength: 5 });
-      fc.assert(
+      await fc.assert(
         fc.property(garbage, fc.boolean(), fc.boolean(), (pieces, framed, greeted) => {
           const owner = new RecordingHandlers();
           fixture.server = owner;

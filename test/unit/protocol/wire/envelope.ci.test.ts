@@ -89,8 +89,8 @@ function encodeLongFormat(value: unknown): Buffer {
 }
 
 describe('command envelope', () => {
-  it('encodes to the same bytes as msgpack-lite', () => {
-    fc.assert(
+  it('encodes to the same bytes as msgpack-lite', async () => {
+    await fc.assert(
       fc.property(arbitraryEnvelope, (e) => {
         expect(encodeEnvelope(e).toString('hex')).to.equal(
           Buffer.from(msgpack.encode(envelopeToArray(e))).toString('hex'),
@@ -100,16 +100,16 @@ describe('command envelope', () => {
     );
   });
 
-  it('round-trips through encode and decode', () => {
-    fc.assert(
+  it('round-trips through encode and decode', async () => {
+    await fc.assert(
       fc.property(arbitraryEnvelope, (e) => {
         expect(decodeEnvelope(encodeEnvelope(e))).to.deep.equal(e);
       }),
     );
   });
 
-  it('decodes the longer MessagePack formats that other encoders can produce', () => {
-    fc.assert(
+  it('decodes the longer MessagePack formats that other encoders can produce', async () => {
+    await fc.assert(
       fc.property(arbitraryEnvelope, (e) => {
         const header = Buffer.from([0xdd, 0, 0, 0, 11]);
         const bytes = Buffer.concat([header, ...envelopeToArray(e).map(encodeLongFormat)]);
@@ -118,9 +118,9 @@ describe('command envelope', () => {
     );
   });
 
-  it('decodes corrupt bytes with the same result as the general codec', () => {
+  it('decodes corrupt bytes with the same result as the general codec', async () => {
     const corruptions = fc.array(fc.tuple(fc.nat(60), fc.integer({ min: 0, max: 255 })), { maxLength: 3 });
-    fc.assert(
+    await fc.assert(
       fc.property(arbitraryEnvelope, corruptions, (e, changes) => {
         const bytes = encodeEnvelope(e);
         for (const [at, value] of changes) if (at < bytes.length) bytes[at] = value;
@@ -130,7 +130,7 @@ describe('command envelope', () => {
     );
   });
 
-  it('decodes an envelope with an arbitrary value in one field with the same result as the general codec', () => {
+  it('decodes an envelope with an arbitrary value in one field with the same result as the general codec', async () => {
     const replacement = fc.oneof(
       fc.double(),
       fc.integer(),
@@ -138,7 +138,7 @@ describe('command envelope', () => {
       fc.constantFrom(null, true, [], {}, -1, 0.5, 2 ** 53, 2 ** 32, 'x'.repeat(256), '€'.repeat(17), Buffer.alloc(3)),
       fc.constantFrom('x'.repeat(17), Buffer.alloc(LIMITS.body_bytes_max), Buffer.alloc(LIMITS.body_bytes_max + 1)),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(arbitraryEnvelope, fc.nat(10), replacement, (e, at, value) => {
         const items = envelopeToArray(e);
         items[at] = value;
@@ -149,8 +149,8 @@ describe('command envelope', () => {
     );
   });
 
-  it('rejects truncated input and input with a trailing byte', () => {
-    fc.assert(
+  it('rejects truncated input and input with a trailing byte', async () => {
+    await fc.assert(
       fc.property(arbitraryEnvelope, (e) => {
         const bytes = encodeEnvelope(e).subarray(0, 300);
         for (let length = 0; length < Math.min(bytes.length, 100); length++)

@@ -105,8 +105,8 @@ function decodeWithCodec(bytes: Buffer): WireMessage | undefined {
 }
 
 describe('fast-path message encoding', () => {
-  it('writes the same bytes as the general codec', () => {
-    fc.assert(
+  it('writes the same bytes as the general codec', async () => {
+    await fc.assert(
       fc.property(fc.array(anyFastPathMessage, { minLength: 1, maxLength: 5 }), (messages) => {
         const writer = new FrameWriter();
         for (const message of messages) addMessage(writer, message);
@@ -116,8 +116,8 @@ describe('fast-path message encoding', () => {
     );
   });
 
-  it('decodes the same messages as the general codec', () => {
-    fc.assert(
+  it('decodes the same messages as the general codec', async () => {
+    await fc.assert(
       fc.property(anyFastPathMessage, (message) => {
         const bytes = Buffer.from(encodeMessage(message));
         expect(decodeFast(bytes)).to.deep.equal(message);
@@ -126,8 +126,8 @@ describe('fast-path message encoding', () => {
     );
   });
 
-  it('decodes a message in place inside a larger buffer if the message has no binary fields', () => {
-    fc.assert(
+  it('decodes a message in place inside a larger buffer if the message has no binary fields', async () => {
+    await fc.assert(
       fc.property(anyFastPathMessage, fc.uint8Array({ maxLength: 20 }), (message, padding) => {
         const body = encodeMessage(message);
         const bytes = Buffer.concat([padding, body, padding]);
@@ -140,9 +140,9 @@ describe('fast-path message encoding', () => {
     );
   });
 
-  it('leaves malformed messages and other message kinds to the general codec', () => {
+  it('leaves malformed messages and other message kinds to the general codec', async () => {
     const change = fc.tuple(fc.nat(40), fc.nat(255), fc.integer({ min: -3, max: 3 }));
-    fc.assert(
+    await fc.assert(
       fc.property(anyFastPathMessage, change, (message, [at, byte, lengthDelta]) => {
         const original = Buffer.from(encodeMessage(message));
         const bytes = Buffer.concat([original, Buffer.alloc(3, byte)]).subarray(

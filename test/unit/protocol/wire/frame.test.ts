@@ -38,9 +38,9 @@ function splitIntoChunks(bytes: Buffer, lengths: readonly number[]): Buffer[] {
 const anyFrameBodies = fc.array(fc.uint8Array({ minLength: 1, maxLength: 300 }).map((bytes) => Buffer.from(bytes)));
 
 describe('frame decoder', () => {
-  it('decodes the same bodies however the stream is split into chunks', () => {
+  it('decodes the same bodies however the stream is split into chunks', async () => {
     const lengths = fc.array(fc.integer({ min: 1, max: 50 }), { minLength: 1 });
-    fc.assert(
+    await fc.assert(
       fc.property(anyFrameBodies, lengths, (sent, chunkLengths) => {
         const decoded = decodeChunks(splitIntoChunks(Buffer.concat(sent.map(encodeFrame)), chunkLengths));
         expect(decoded.fault).to.equal(null);
@@ -97,8 +97,8 @@ describe('frame decoder', () => {
     expect(decoded).to.deep.equal([5, 50]);
   });
 
-  it('emits bodies that stay intact when the input buffer is reused', () => {
-    fc.assert(
+  it('emits bodies that stay intact when the input buffer is reused', async () => {
+    await fc.assert(
       fc.property(anyFrameBodies, fc.integer({ min: 1, max: 40 }), (sent, length) => {
         const decoder = new FrameDecoder(1000);
         const decoded: Buffer[] = [];
@@ -220,8 +220,8 @@ describe('frame writer', () => {
     expect([pooledCount(20_000), pooledCount(100_000)]).to.deep.equal([8, 0]);
   });
 
-  it('concatenates several length-prefixed frames into one buffer', () => {
-    fc.assert(
+  it('concatenates several length-prefixed frames into one buffer', async () => {
+    await fc.assert(
       fc.property(anyFrameBodies, (sent) => {
         const writer = new FrameWriter();
         for (const body of sent) writer.add(body);

@@ -23,8 +23,8 @@ const MESSAGE_KINDS = Object.keys(MESSAGES) as MessageName[];
 
 describe('protocol message schema', () => {
   for (const kind of MESSAGE_KINDS)
-    it(`round-trips a ${kind} message`, () => {
-      fc.assert(
+    it(`round-trips a ${kind} message`, async () => {
+      await fc.assert(
         fc.property(arbitraryMessage(kind), (message) => {
           expect(decodeMessage(Buffer.from(encodeMessage(message)))).to.deep.equal(message);
         }),
@@ -51,8 +51,8 @@ describe('protocol message schema', () => {
       expect(() => messageFromArray(bad), JSON.stringify(bad)).to.throw(FieldError);
   });
 
-  it('rejects a message with a missing or extra field', () => {
-    fc.assert(
+  it('rejects a message with a missing or extra field', async () => {
+    await fc.assert(
       fc.property(anyMessage, (message) => {
         const fields = messageToArray(message);
         expect(() => messageFromArray(fields.slice(0, -1))).to.throw(FieldError);
@@ -87,8 +87,8 @@ describe('protocol message schema', () => {
     expect(encodeMessage(message).length).to.be.below(LIMITS.frame_bytes_max);
   });
 
-  it('returns a message or throws FieldError for arbitrary field values', () => {
-    fc.assert(
+  it('returns a message or throws FieldError for arbitrary field values', async () => {
+    await fc.assert(
       fc.property(fc.array(arbitraryValue), fc.constantFrom(...MESSAGE_KINDS), (values, kind) => {
         try {
           const message = messageFromArray([MESSAGES[kind].number, ...values]);
@@ -108,9 +108,9 @@ describe('protocol message schema', () => {
 });
 
 describe('clipText', () => {
-  it('returns an encodable string within the length limit for any input', () => {
+  it('returns an encodable string within the length limit for any input', async () => {
     const units = fc.array(fc.integer({ min: 0, max: 0xffff }), { maxLength: 50 });
-    fc.assert(
+    await fc.assert(
       fc.property(units, fc.nat(30), (codes, max) => {
         const clipped = clipText(String.fromCharCode(...codes), max);
         expect(clipped.length).to.be.at.most(max);

@@ -45,9 +45,9 @@ describe('quorum health of a Raft group', () => {
     expect(health('n1 n2 n3 n4* n5*', 'n1')).to.deep.equal(['edge', 3, 'n1']);
   });
 
-  it('lists as critical exactly the voters whose failure would lose the quorum', () => {
+  it('lists as critical exactly the voters whose failure would lose the quorum', async () => {
     const voter = fc.record({ alive: fc.boolean(), repairing: fc.boolean() });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(voter, { minLength: 1, maxLength: 7 }), fc.nat(6), (generated, nth) => {
         const all = generated.map((one, i) => ({ ...one, id: `n${i}` }));
         // The leader must be up and able to vote.

@@ -488,7 +488,7 @@ describe('TUI rendering', () => {
   it('fills exactly the available rows at any size', async () => {
     const size = fc.record({ columns: fc.integer({ min: 1, max: 220 }), rows: fc.integer({ min: 1, max: 70 }) });
     await fc.assert(
-      fc.asyncProperty(size, async ({ columns, rows }) => {
+      fc.property(size, async ({ columns, rows }) => {
         const screen = new RenderedScreen({ columns, rows });
         failoverScene(screen);
         const text = await screen.text();

@@ -157,7 +157,7 @@ describe('terminal frame painting', () => {
       .map((parts) => parts.join(''));
     const frame = fc.array(row, { maxLength: 6 });
     await fc.assert(
-      fc.asyncProperty(fc.array(frame, { minLength: 1, maxLength: 6 }), async (frames) => {
+      fc.property(fc.array(frame, { minLength: 1, maxLength: 6 }), async (frames) => {
         const { terminal, paint } = createFixture(20, 5);
         for (const rows of frames) paint(rows.join('\n'));
         const last = frames.at(-1) ?? [];

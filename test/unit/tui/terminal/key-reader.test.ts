@@ -135,8 +135,8 @@ describe('keyboard input tokenizer', () => {
     expect(after).to.deep.equal({ kind: 'text', text: 'z' });
   });
 
-  it('never throws or hangs on arbitrary bytes, and has nothing pending after a flush', () => {
-    fc.assert(
+  it('never throws or hangs on arbitrary bytes, and has nothing pending after a flush', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.uint8Array({ maxLength: 64 }), { maxLength: 8 }), (chunks) => {
         const reader = new TtyKeyReader();
         for (const chunk of chunks) reader.push(chunk);

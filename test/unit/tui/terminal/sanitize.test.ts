@@ -54,7 +54,7 @@ describe('terminal text sanitizer', () => {
   ];
   for (const [name, text, safe] of cases) it(name, () => expect(sanitize(text)).to.equal(safe));
 
-  it('is idempotent and leaves no control characters for arbitrary input', () => {
+  it('is idempotent and leaves no control characters for arbitrary input', async () => {
     const specialChars = fc.constantFrom(
       ESC,
       '[',
@@ -69,7 +69,7 @@ describe('terminal text sanitizer', () => {
       '\u0007',
       'a',
     );
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.oneof(
           fc.string({ unit: 'binary' }),
@@ -140,8 +140,8 @@ describe('text width in terminal cells', () => {
     }
   });
 
-  it('never exceeds the requested width for arbitrary text', () => {
-    fc.assert(
+  it('never exceeds the requested width for arbitrary text', async () => {
+    await fc.assert(
       fc.property(fc.string({ unit: 'binary' }).map(sanitize), fc.integer({ min: 1, max: 12 }), (text, width) => {
         expect(displayWidth(truncateEnd(text, width))).to.be.at.most(width);
         expect(displayWidth(fitToWidth(text, width))).to.equal(width);

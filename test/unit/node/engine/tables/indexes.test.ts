@@ -72,8 +72,8 @@ describe('declared indexes', () => {
     { weight: 1, arbitrary: fc.constantFrom('checkpoint', 'reload', 'store derived tables') },
   );
 
-  it('equal the indexes that the rows imply after random puts, deletes, checkpoints and reloads', () => {
-    fc.assert(
+  it('equal the indexes that the rows imply after random puts, deletes, checkpoints and reloads', async () => {
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 50, size: 'max' }), (steps) => {
         const rows = new Map<number, number>();
         const store = new Map<string, string>();

@@ -184,7 +184,7 @@ describe('paged table (rows kept in the state store)', () => {
     expect(seen).to.deep.equal(['a', 'b', 'cc', 'd']);
   });
 
-  it('behaves as a sorted map under random puts, deletes, checkpoints and restarts', () => {
+  it('behaves as a sorted map under random puts, deletes, checkpoints and restarts', async () => {
     const key = fc.constantFrom(...'abcdefgh');
     const step = fc.oneof(
       { weight: 6, arbitrary: fc.tuple(fc.constant('put'), key) },
@@ -193,7 +193,7 @@ describe('paged table (rows kept in the state store)', () => {
       { weight: 1, arbitrary: fc.tuple(fc.constant('count'), key) },
       { weight: 1, arbitrary: fc.tuple(fc.constant('restart'), key) },
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
         const fixture = new TableFixture();
         const model = new Map<string, number>();

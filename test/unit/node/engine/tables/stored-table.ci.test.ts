@@ -141,7 +141,7 @@ describe('checkpoint view of a table', () => {
     tables.beginCheckpoint();
   });
 
-  it('keeps the state store consistent under random operations and slice sizes', () => {
+  it('keeps the state store consistent under random operations and slice sizes', async () => {
     const key = fc.nat(40);
     const step = fc.oneof(
       { weight: 5, arbitrary: fc.tuple(fc.constant('put'), key) },
@@ -151,7 +151,7 @@ describe('checkpoint view of a table', () => {
       { weight: 3, arbitrary: fc.tuple(fc.constant('next'), fc.integer({ min: 1, max: 90 })) },
       { weight: 1, arbitrary: fc.tuple(fc.constant('restart'), key) },
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 200, size: 'max' }), (steps) => {
         let strict = new StrictTables();
         let group = createBoxTable(strict);

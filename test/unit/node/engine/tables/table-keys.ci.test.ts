@@ -24,8 +24,8 @@ const anyKeyString = fc.oneof(
 
 const sign = (n: number): number => Math.sign(n) + 0;
 
-function assertOrderPreserved<K>(format: KeyCodec<K>, key: fc.Arbitrary<K>): void {
-  fc.assert(
+async function assertOrderPreserved<K>(format: KeyCodec<K>, key: fc.Arbitrary<K>): Promise<void> {
+  await fc.assert(
     fc.property(key, key, (a, b) => {
       const [bytesA, bytesB] = [format.encode(a), format.encode(b)];
       expect(sign(Buffer.compare(bytesA, bytesB))).to.equal(sign(format.compare(a, b)));
@@ -36,27 +36,33 @@ function assertOrderPreserved<K>(format: KeyCodec<K>, key: fc.Arbitrary<K>): voi
 }
 
 describe('row key encoding', () => {
-  it('preserves order and round-trips for numbers', () => {
-    assertOrderPreserved(numberKey, anyKeyNumber);
+  it('preserves order and round-trips for numbers', async () => {
+    await assertOrderPreserved(numberKey, anyKeyNumber);
   });
 
-  it('preserves order and round-trips for strings, including lone surrogates and NUL characters', () => {
-    assertOrderPreserved(stringKey, anyKeyString);
+  it('preserves order and round-trips for strings, including lone surrogates and NUL characters', async () => {
+    await assertOrderPreserved(stringKey, anyKeyString);
   });
 
-  it('preserves order and round-trips for pairs of numbers', () => {
-    assertOrderPreserved(pairKey, fc.tuple(anyKeyNumber, anyKeyNumber));
+  it('preserves order and round-trips for pairs of numbers', async () => {
+    await assertOrderPreserved(pairKey, fc.tuple(anyKeyNumber, anyKeyNumber));
   });
 
-  it('preserves order and round-trips for tuples that contain strings', () => {
-    assertOrderPreserved(tupleKey('string', 'number'), fc.tuple(anyKeyString, anyKeyNumber));
-    assertOrderPreserved(tupleKey('string', 'string'), fc.tuple(anyKeyString, anyKeyString));
-    assertOrderPreserved(tupleKey('string', 'string', 'number'), fc.tuple(anyKeyString, anyKeyString, anyKeyNumber));
-    assertOrderPreserved(tupleKey('number', 'number', 'string'), fc.tuple(anyKeyNumber, anyKeyNumber, anyKeyString));
+  it('preserves order and round-trips for tuples that contain strings', async () => {
+    await assertOrderPreserved(tupleKey('string', 'number'), fc.tuple(anyKeyString, anyKeyNumber));
+    await assertOrderPreserved(tupleKey('string', 'string'), fc.tuple(anyKeyString, anyKeyString));
+    await assertOrderPreserved(
+      tupleKey('string', 'string', 'number'),
+      fc.tuple(anyKeyString, anyKeyString, anyKeyNumber),
+    );
+    await assertOrderPreserved(
+      tupleKey('number', 'number', 'string'),
+      fc.tuple(anyKeyNumber, anyKeyNumber, anyKeyString),
+    );
   });
 
-  it("never encodes a string as a prefix of another string's encoding", () => {
-    fc.assert(
+  it("never encodes a string as a prefix of another string's encoding", async () => {
+    await fc.assert(
       fc.property(anyKeyString, anyKeyString, (a, b) => {
         const [bytesA, bytesB] = [stringKey.encode(a), stringKey.encode(b)];
         expect(bytesB.subarray(0, bytesA.length).equals(bytesA)).to.equal(a === b);
@@ -74,9 +80,9 @@ describe('row key encoding', () => {
       expect(() => numberKey.encode(invalid)).to.throw(RangeError);
   });
 
-  it('decodes only canonical encodings', () => {
+  it('decodes only canonical encodings', async () => {
     const format = tupleKey('number', 'string');
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.oneof(
           fc.uint8Array({ maxLength: 14 }),

@@ -50,8 +50,8 @@ function anyTableSteps<K>(key: fc.Arbitrary<K>): fc.Arbitrary<TableStep<K>[]> {
   return fc.array(step, { maxLength: 200 });
 }
 
-function assertMatchesModel<K>(compare: Compare<K>, key: fc.Arbitrary<K>): void {
-  fc.assert(
+async function assertMatchesModel<K>(compare: Compare<K>, key: fc.Arbitrary<K>): Promise<void> {
+  await fc.assert(
     fc.property(anyTableSteps(key), (list) => {
       const table = createIndex<K, number>(compare);
       const model = new ReferenceTable<K, number>(compare);
@@ -88,16 +88,16 @@ const keysOf = (table: SortedIndex<number, string>, from?: number, to?: number):
 const range = (from: number, to: number): number[] => Array.from({ length: to - from }, (_, i) => from + i);
 
 describe('in-memory table', () => {
-  it('behaves like a sorted list of rows with number keys', () => {
-    assertMatchesModel(compareNumbers, fc.integer({ min: -60, max: 60 }));
+  it('behaves like a sorted list of rows with number keys', async () => {
+    await assertMatchesModel(compareNumbers, fc.integer({ min: -60, max: 60 }));
   });
 
-  it('behaves like a sorted list of rows with string keys', () => {
-    assertMatchesModel(compareStrings, fc.string({ maxLength: 2, unit: 'binary' }));
+  it('behaves like a sorted list of rows with string keys', async () => {
+    await assertMatchesModel(compareStrings, fc.string({ maxLength: 2, unit: 'binary' }));
   });
 
-  it('behaves like a sorted list of rows with pairs as keys', () => {
-    assertMatchesModel<readonly [number, number]>(comparePairs, fc.tuple(fc.nat(8), fc.nat(8)));
+  it('behaves like a sorted list of rows with pairs as keys', async () => {
+    await assertMatchesModel<readonly [number, number]>(comparePairs, fc.tuple(fc.nat(8), fc.nat(8)));
   });
 
   it('orders strings by code units, regardless of the locale', () => {

@@ -265,8 +265,8 @@ class ShardAndModel {
 }
 
 describe('shard cache service under random operations', () => {
-  it('returns the same results as the reference model', () => {
-    fc.assert(
+  it('returns the same results as the reference model', async () => {
+    await fc.assert(
       fc.property(fc.array(anyCacheStep, { maxLength: 60, size: 'max' }), (steps) => {
         const pair = new ShardAndModel(new TestReplica(createShardMachine('s0')));
         for (const item of steps) pair.applyStep(item);
@@ -275,8 +275,8 @@ describe('shard cache service under random operations', () => {
     );
   });
 
-  it('reaches the same state on all replicas, including one restored from rows', () => {
-    fc.assert(
+  it('reaches the same state on all replicas, including one restored from rows', async () => {
+    await fc.assert(
       fc.property(fc.array(anyCacheStep, { maxLength: 60, size: 'max' }), fc.nat(60), (steps, restart) => {
         const log: [Buffer, number, ApplyResult][] = [];
         const first = new TestReplica(createShardMachine('s0'));

@@ -101,8 +101,8 @@ describe('cluster map', () => {
     expect(s0.machine.ignoredEntries).to.equal(entries.length);
   });
 
-  it('keeps its invariants under random entries: replicas on members only, rising epochs, fixed incarnations, at least one member', () => {
-    fc.assert(
+  it('keeps its invariants under random entries: replicas on members only, rising epochs, fixed incarnations, at least one member', async () => {
+    await fc.assert(
       fc.property(anyMapSteps, (steps) => {
         const { machine, cluster } = createCoordinationMachine();
         const incarnations = new Map<string, string>();
@@ -140,8 +140,8 @@ describe('cluster map', () => {
     );
   });
 
-  it('is identical on all replicas, even if one is restored from stored rows at a random point', () => {
-    fc.assert(
+  it('is identical on all replicas, even if one is restored from stored rows at a random point', async () => {
+    await fc.assert(
       fc.property(anyMapSteps, fc.nat(120), (steps, restart) => {
         const plain = createCoordinationMachine();
         const perturbed = createCoordinationMachine(new Tables(rebuildingTable));

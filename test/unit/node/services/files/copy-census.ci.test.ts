@@ -52,8 +52,8 @@ const STEPS = fc.oneof(
 );
 
 describe('the census of file copies', () => {
-  it('equals a count from scratch, also if files and reports change during a recount', () => {
-    fc.assert(
+  it('equals a count from scratch, also if files and reports change during a recount', async () => {
+    await fc.assert(
       fc.property(fc.array(STEPS, { minLength: 20, maxLength: 80 }), (steps) => {
         const group = new FileGroup();
         for (const run of steps) run(group);

@@ -196,7 +196,7 @@ describe('file metadata', () => {
     expect([c.put('../x', 'one'), c.move('x', '/x')]).to.deep.equal(['BAD_PATH', 'BAD_PATH']);
   });
 
-  it('is identical on all replicas after random changes, even if one is restored from stored rows', () => {
+  it('is identical on all replicas after random changes, even if one is restored from stored rows', async () => {
     const path = fc.constantFrom('a', 'b', 'a/b', '..');
     const condition = fc.constantFrom(null, ['version', 0], ['version', 3]);
     const change = fc.oneof(
@@ -213,7 +213,7 @@ describe('file metadata', () => {
       fc.nat(100).map((wall) => ['date', wall]),
     );
     const limits = { files: { ...FILE_LIMITS, files_max: 3, versions_max: 2, deletedRetention_ms: 5 } };
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(fc.tuple(change, fc.nat(4)), { maxLength: 60, size: 'max' }),
         fc.nat(60),

@@ -60,9 +60,9 @@ const anyWaitCycle = fc.integer({ min: 2, max: 6 }).chain((length) =>
 );
 
 describe('deadlock detection', () => {
-  it('fails exactly one request in any cycle of 2 to 6 owners through holds, wait queues, conversions or multi-lock requests', () => {
+  it('fails exactly one request in any cycle of 2 to 6 owners through holds, wait queues, conversions or multi-lock requests', async () => {
     let deadlockCount = 0;
-    fc.assert(
+    await fc.assert(
       fc.property(anyWaitCycle, ({ links: [first, last], ages, sessions, converts, spare }) => {
         const links = [...first, last];
         const { length } = links;

@@ -9,8 +9,8 @@ import { rebuildingTable } from '../../../../support/services/rebuilding-table.j
 import { loadRows, rowsOf } from '../../../../support/services/strict-tables.js';
 
 describe('replica determinism of locks and semaphores', () => {
-  it('produces the same outcomes, state and deadline on every replica', () => {
-    fc.assert(
+  it('produces the same outcomes, state and deadline on every replica', async () => {
+    await fc.assert(
       fc.property(anyLockSteps, fc.nat(120), (list, restart) => {
         const reference = createCoordinationMachine();
         const shuffled = createCoordinationMachine(new Tables(rebuildingTable));

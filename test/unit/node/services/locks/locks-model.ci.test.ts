@@ -278,10 +278,10 @@ function toModelOutcome(request: CommandHandle): unknown {
 }
 
 describe('lock service under random operations', () => {
-  it('matches the reference model and maintains its invariants', () => {
+  it('matches the reference model and maintains its invariants', async () => {
     expect(LOCK_EVENT_KINDS).to.deep.equal({ held_too_long: 1, revoked: 2, asked: 3 });
     expect(modeLetter(3)).to.equal('x');
-    fc.assert(
+    await fc.assert(
       fc.property(anyTimedSteps, fc.constantFrom(RULES_V9, RULES_V10), (list, rulesVersion) => {
         const pair = new ServiceAndModel(rulesVersion);
         for (const item of list) pair.applyStep(item);
@@ -291,8 +291,8 @@ describe('lock service under random operations', () => {
     );
   });
 
-  it('detects exactly the real deadlocks among many owners', () => {
-    fc.assert(
+  it('detects exactly the real deadlocks among many owners', async () => {
+    await fc.assert(
       fc.property(anyContendedSteps, (list) => {
         const pair = new ServiceAndModel();
         for (const item of list) pair.applyStep([item, 0]);

@@ -45,8 +45,8 @@ const anyArgument = fc.oneof(
 );
 
 describe('fast-path decoding of lock arguments', () => {
-  it('decodes and rejects the same inputs as the general codec', () => {
-    fc.assert(
+  it('decodes and rejects the same inputs as the general codec', async () => {
+    await fc.assert(
       fc.property(arbitraryBody(anyArgument), (bytes) => {
         expect(decodeAcquire(bytes)).to.deep.equal(readArgument('lock.acquire', bytes));
         expect(decodeRelease(bytes)).to.deep.equal(readArgument('lock.release', bytes));
@@ -57,8 +57,8 @@ describe('fast-path decoding of lock arguments', () => {
 });
 
 describe('fast-path encoding of lock results', () => {
-  it('writes the same bytes as the general codec', () => {
-    fc.assert(
+  it('writes the same bytes as the general codec', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.tuple(arbitraryText(255), anyUint53), { minLength: 1, maxLength: 64 }), (list) => {
         const items = list.map(([lock, token], i) => ({ lock: newLock(lock, token), mode: ((i % 3) + 1) as Mode }));
         const values = items.map(({ lock, mode }) => [lock.name, mode, lock.token]);

@@ -291,8 +291,8 @@ class StoreAndModel {
 }
 
 describe('message store under random operations', () => {
-  it("matches a list model, and writes each checkpoint's state to the state store", () => {
-    fc.assert(
+  it("matches a list model, and writes each checkpoint's state to the state store", async () => {
+    await fc.assert(
       fc.property(anySteps, (list) => {
         const pair = new StoreAndModel();
         for (const step of list) {

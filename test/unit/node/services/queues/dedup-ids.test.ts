@@ -130,10 +130,10 @@ describe('recurring message with a deduplication ID', () => {
 });
 
 describe('hash index of numbers', () => {
-  it('finds the same values as a Set after random adds and deletes, even with hash collisions', () => {
+  it('finds the same values as a Set after random adds and deletes, even with hash collisions', async () => {
     const step = fc.record({ value: fc.integer({ min: 1, max: 300 }), goes: fc.boolean() });
     const hashOf = (value: number, distinctHashes: number) => Math.imul(value % distinctHashes, 0x9e3779b1) >>> 0;
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(step, { maxLength: 500, size: 'max' }),
         fc.constantFrom(1, 7, 1000),

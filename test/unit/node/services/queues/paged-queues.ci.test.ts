@@ -253,7 +253,7 @@ describe('queue data in the state store', () => {
     expect(unplanned()).to.have.length(1);
   });
 
-  it("delivers a message group's lowest waiting ID next, across checkpoints, restarts and the switch to v4 rules", () => {
+  it("delivers a message group's lowest waiting ID next, across checkpoints, restarts and the switch to v4 rules", async () => {
     const kinds = ['join', 'next', 'next', 'die', 'remove', 'redrive', 'cut', 'restart', 'switch'] as const;
     const step = fc.tuple(fc.constantFrom(...kinds), fc.constantFrom('a', 'b'), fc.integer({ min: 1, max: 70 }));
     const property = fc.property(fc.array(step, { maxLength: 50, size: 'max' }), (steps) => {
@@ -292,7 +292,7 @@ describe('queue data in the state store', () => {
         expect(state.groups.hasActiveMessage('q', name)).to.equal(group.activeId !== undefined);
       }
     });
-    fc.assert(property, { numRuns: 40 });
+    await fc.assert(property, { numRuns: 40 });
   });
 });
 

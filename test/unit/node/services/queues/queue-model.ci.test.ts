@@ -184,8 +184,8 @@ describe('queues of a shard under random operations', () => {
     }
   }
 
-  it('matches the reference model, and neither loses nor duplicates a message', () => {
-    fc.assert(
+  it('matches the reference model, and neither loses nor duplicates a message', async () => {
+    await fc.assert(
       fc.property(steps, (list) => {
         let shard = new RealShard();
         const models = new ShardModel();

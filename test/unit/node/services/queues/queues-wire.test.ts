@@ -41,8 +41,8 @@ function expectSameArgument(name: OperationName, fast: unknown, bytes: Buffer): 
 }
 
 describe('hand-written decoders of queue arguments', () => {
-  it('accepts and rejects the same input as the generic codec', () => {
-    fc.assert(
+  it('accepts and rejects the same input as the generic codec', async () => {
+    await fc.assert(
       fc.property(arbitraryBody(anyQueueArgument), (bytes) => {
         expectSameArgument('queue.produce', decodeProduce(bytes), bytes);
         expectSameArgument('queue.consume', decodeConsume(bytes), bytes);
@@ -52,9 +52,9 @@ describe('hand-written decoders of queue arguments', () => {
     );
   });
 
-  it("decodes a job's options as the generic codec does, whether or not the previous job had the same", () => {
+  it("decodes a job's options as the generic codec does, whether or not the previous job had the same", async () => {
     const anyOption = fc.constantFrom(['name', 'a'], ['name', 'b'], ['priority', 9], ['keep_dead', 9]);
-    fc.assert(
+    await fc.assert(
       fc.property(anyBuffer, fc.array(anyOption, { maxLength: 2 }), (body, options) => {
         const bytes = encode([[[body, options]]]);
         expectSameArgument('queue.add', decodeAdd(bytes), bytes);
@@ -73,8 +73,8 @@ describe('hand-written decoders of queue arguments', () => {
 });
 
 describe('hand-written encoders of queue results', () => {
-  it('produces the same bytes as the generic codec', () => {
-    fc.assert(
+  it('produces the same bytes as the generic codec', async () => {
+    await fc.assert(
       fc.property(anyListOf(fc.tuple(anyU53, fc.boolean())), anyListOf(fc.tuple(anyU32, anyU32)), (produced, acked) => {
         expect(encodeProduceResults(produced)).to.deep.equal(encode(produced));
         expect(encodeAckResults(acked)).to.deep.equal(encode(acked));

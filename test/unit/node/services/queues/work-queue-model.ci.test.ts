@@ -540,8 +540,8 @@ const PURGE_THEN_DELIVER_STEPS: QueueStep[] = [
 ];
 
 describe('work queue state machine', () => {
-  it('matches a reference model under random operations, also after a restore from a checkpoint', () => {
-    fc.assert(
+  it('matches a reference model under random operations, also after a restore from a checkpoint', async () => {
+    await fc.assert(
       fc.property(fc.array(anyStep, { maxLength: 120, size: 'max' }), (steps) => {
         // Run under the rules of earlier releases, under the current rules, and with a switch halfway.
         for (const switchAt of [-1, 0, steps.length >> 1]) {
@@ -557,8 +557,8 @@ describe('work queue state machine', () => {
     );
   });
 
-  it('matches a reference model when workers die frequently and leave possible poison messages', () => {
-    fc.assert(
+  it('matches a reference model when workers die frequently and leave possible poison messages', async () => {
+    await fc.assert(
       fc.property(fc.array(anyWorkerDeathStep, { maxLength: 120, size: 'max' }), (steps) => {
         const harness = new ShardAndModel();
         harness.enableTimestamps();

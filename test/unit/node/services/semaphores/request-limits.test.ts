@@ -86,7 +86,7 @@ describe('a semaphore with a limit in each request', () => {
     expect(namesOf(scoped as ResultOf<'sem.list'>)).to.deep.equal([['a2', 'b'], false]);
   });
 
-  it('grants each request in order once it fits its own limit, and leaves no row when idle', () => {
+  it('grants each request in order once it fits its own limit, and leaves no row when idle', async () => {
     const step = fc.record({
       action: fc.constantFrom('acquire', 'acquire', 'acquire', 'release', 'release', 'cancel', 'timeout', 'end'),
       pick: fc.nat(5),
@@ -94,7 +94,7 @@ describe('a semaphore with a limit in each request', () => {
       limit: fc.integer({ min: 2, max: 4 }),
     });
     type Request = { client: LockSession; owner: number; permits: number; limit: number; command: CommandHandle };
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 40, size: 'max' }), (steps) => {
         start();
         let holders: Request[] = [];

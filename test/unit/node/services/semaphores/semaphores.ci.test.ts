@@ -150,7 +150,7 @@ describe('semaphore service', () => {
     expect(requester.run('sem.acquire', [2, 'pool', 1, 100]).status).to.equal('WAIT_LIMIT');
   });
 
-  it('never exceeds the limit under random operations, and holds no permits after all sessions end', () => {
+  it('never exceeds the limit under random operations, and holds no permits after all sessions end', async () => {
     const step = fc.record({
       what: fc.constantFrom('acquire', 'acquire', 'acquire', 'release', 'release', 'size', 'wait', 'end', 'void'),
       party: fc.nat(2),
@@ -158,7 +158,7 @@ describe('semaphore service', () => {
       permits: fc.integer({ min: 1, max: 3 }),
       wait: fc.constantFrom(0, 10, 100),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 100, size: 'max' }), (list) => {
         const lockGroup = new LockGroup();
         const parties = [lockGroup.openSession(), lockGroup.openSession(), lockGroup.openSession()];

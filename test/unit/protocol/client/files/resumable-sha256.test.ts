@@ -8,8 +8,8 @@ import { ResumableSha256 } from '../../../../../protocol/client/files/resumable-
 const BLOCK_BYTES = 64;
 
 describe('resumable SHA-256', () => {
-  it('matches the standard SHA-256 digest regardless of how often its state is saved and restored', () => {
-    fc.assert(
+  it('matches the standard SHA-256 digest regardless of how often its state is saved and restored', async () => {
+    await fc.assert(
       fc.property(
         fc.array(fc.integer({ min: 0, max: 5 }), { maxLength: 5 }),
         fc.array(fc.uint8Array({ maxLength: 200 }), { maxLength: 5 }),

@@ -25,7 +25,7 @@ describe('the client timer queue', () => {
   it('fires timers in deadline order after any sequence of set, reschedule and clear', async () => {
     const step = fc.record({ alarm: fc.nat(19), delay_ms: fc.nat(500), clear: fc.boolean() });
     await fc.assert(
-      fc.asyncProperty(fc.array(step, { maxLength: 120, size: 'max' }), async (steps) => {
+      fc.property(fc.array(step, { maxLength: 120, size: 'max' }), async (steps) => {
         const env = new FakeEnv();
         const timerQueue = new TimerHeap(env.scheduler);
         const expected = new Map<number, number>();

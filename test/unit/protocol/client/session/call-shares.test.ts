@@ -51,7 +51,7 @@ describe('the send queue of an overloaded lane', () => {
     expect([queue.isFull('handling', 100), queue.isFull('add', 100)]).to.deep.equal([true, false]);
   });
 
-  it('lets only urgent calls overtake related ones, in any sequence of calls and cancellations', () => {
+  it('lets only urgent calls overtake related ones, in any sequence of calls and cancellations', async () => {
     const operations = fc.constantFrom('queue.ack', 'queue.consume', 'queue.produce', 'queue.purge');
     const names = fc.constantFrom('a', 'b', 'x{a}', '');
     const steps = fc.tuple(
@@ -60,7 +60,7 @@ describe('the send queue of an overloaded lane', () => {
       fc.integer({ min: 1, max: 9000 }),
       fc.constantFrom('send', 'drop', '', ''),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(steps, { minLength: 20 }), (list) => {
         queue = new SendQueue();
         const sendAndCheck = () => {

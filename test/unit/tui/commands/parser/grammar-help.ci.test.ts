@@ -100,12 +100,12 @@ describe('command completion', () => {
     expect(completionsFor('lo|g 5')).to.deep.equal(['locks', 'lock', 'lost', 'log', 'lose']);
   });
 
-  it('never throws, and returns a position within the line for any input', () => {
+  it('never throws, and returns a position within the line for any input', async () => {
     const typed = fc.oneof(
       fc.string({ unit: 'binary' }),
       fc.constantFrom('log(', 'log (', 'enqueue {', 'x(,', '"', '-- @', '('),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(typed, fc.nat(40), (line, cursor) => {
         const at = Math.min(cursor, line.length);
         expect(complete(line, at, completionNames).from).to.be.within(0, at);

@@ -229,7 +229,7 @@ describe('command line parser', () => {
     expect(parseErrorOf(`enqueue -- ${'a '.repeat(500_000)}`)).to.deep.equal(['USAGE', 13]);
   });
 
-  it('returns a command or throws a ConcordError with a position for any input', () => {
+  it('returns a command or throws a ConcordError with a position for any input', async () => {
     const pieces = fc.constantFrom(
       'enqueue',
       'log',
@@ -262,7 +262,7 @@ describe('command line parser', () => {
       fc.string({ unit: 'binary' }),
       fc.array(pieces, { maxLength: 12 }).map((parts) => parts.join('')),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(line, (typed) => {
         try {
           expect(parseCommand(typed).line).to.equal(typed);

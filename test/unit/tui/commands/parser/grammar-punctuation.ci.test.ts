@@ -105,8 +105,8 @@ describe('text with punctuation', () => {
   const text = fc.array(fc.constantFrom(...PIECES), { minLength: 1, maxLength: 6 }).map((pieces) => pieces.join(''));
   const RUNS = { numRuns: 1500 };
 
-  it('parses back from its printed form, in every syntax', () => {
-    fc.assert(
+  it('parses back from its printed form, in every syntax', async () => {
+    await fc.assert(
       fc.property(text, text, (key, value) => {
         const [a, b] = [formatValue(key), formatValue(value)];
         for (const line of [`write ${a} ${b}`, `write(${a},${b})`, `write (${a}, ${b}) @n1`])
@@ -118,8 +118,8 @@ describe('text with punctuation', () => {
     );
   });
 
-  it('parses back from its completion', () => {
-    fc.assert(
+  it('parses back from its completion', async () => {
+    await fc.assert(
       fc.property(text, (key) => {
         for (const candidate of complete('read ', 5, { ...NO_COMPLETION_NAMES, recentKeys: [key] }).candidates)
           expect(parseCommand(`read ${candidate.text}`).arguments).to.deep.equal({ key });
@@ -128,9 +128,9 @@ describe('text with punctuation', () => {
     );
   });
 
-  it('stays verbatim as a shell argument, unless it is JSON, a flag or a node', () => {
+  it('stays verbatim as a shell argument, unless it is JSON, a flag or a node', async () => {
     const verbatim = text.filter((arg) => !/^(?:--|@|-?5+$|".*"$|[[{][^']*[\]}]$|[[{].*".*[\]}]$)/s.test(arg));
-    fc.assert(
+    await fc.assert(
       fc.property(verbatim, verbatim, (key, value) => {
         expect(fromShell('write', key, value).arguments).to.deep.equal({ key, value });
         expect(fromShell('acquire', 'k', `--note=${value}`).flags).to.deep.equal({ note: value });

@@ -71,9 +71,9 @@ describe('parsing of values', () => {
     expect(['"3.10"', '{v: 3.10}', 'v3.10'].map(parseValue)).to.deep.equal(['3.10', { v: 3.1 }, 'v3.10']);
   });
 
-  it('reads back every unquoted value of digits and signs as typed, or refuses it', () => {
+  it('reads back every unquoted value of digits and signs as typed, or refuses it', async () => {
     const pieces = fc.constantFrom(...'0019.-+eEx_', '000000', '9007199254740993');
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(pieces, { minLength: 1, maxLength: 6 }), (parts) => {
         const text = parts.join('');
         const command = tryParseCommand(`enqueue -- ${text}`);
@@ -113,8 +113,8 @@ describe('parsing of values', () => {
     expect(parseValue('[[1,2],[3]]')).to.deep.equal([[1, 2], [3]]);
   });
 
-  it('parses every JSON value unchanged', () => {
-    fc.assert(
+  it('parses every JSON value unchanged', async () => {
+    await fc.assert(
       fc.property(fc.jsonValue({ maxDepth: 4 }), (value) => {
         const text = JSON.stringify(value);
         fc.pre(!text.includes('__proto__'));
@@ -226,13 +226,13 @@ describe('formatting of values', () => {
     expect(formatValue({ k: '\u202egnp.exe' })).to.equal('{"k":"\\u202egnp.exe"}');
   });
 
-  it('produces text that parses back to the same value, in shell and call syntax', () => {
+  it('produces text that parses back to the same value, in shell and call syntax', async () => {
     const text = fc.oneof(
       fc.string({ unit: 'binary' }),
       fc.string({ unit: 'grapheme' }),
       fc.constantFrom('null', 'hex:00', '-5', '--x', '@n', '(a'),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.oneof(text, fc.jsonValue({ maxDepth: 3 }), fc.uint8Array().map(Buffer.from)), (value) => {
         fc.pre(!JSON.stringify(value).includes('__proto__'));
         const reparsed = parseValue(formatValue(value));

@@ -7,9 +7,9 @@ import { failureOf } from '../../../../support/failure.js';
 const join = (text: string) => joinLines(text.split('\n')).map(({ line }) => line);
 
 describe('joining of lines', () => {
-  it('joins any indented JSON into one command, between other commands', () => {
+  it('joins any indented JSON into one command, between other commands', async () => {
     const forms = fc.constantFrom(['enqueue ', ''], ['enqueue(', ')'], ['enqueue (\n', '\n)'], ['trace enqueue(', ')']);
-    fc.assert(
+    await fc.assert(
       fc.property(fc.jsonValue({ maxDepth: 4 }), forms, (value, [start, end]) => {
         const json = JSON.stringify(value, null, '\t');
         fc.pre(!json.includes('__proto__'));

@@ -124,10 +124,10 @@ describe('line editor', () => {
     expect(state.line.undo).to.have.lengthOf(8);
   });
 
-  it('keeps the cursor on a grapheme boundary after any sequence of edits', () => {
+  it('keeps the cursor on a grapheme boundary after any sequence of edits', async () => {
     const edit = fc.constantFrom(...(Object.keys(LINE_EDITS) as LineEditName[]));
     const text = fc.string({ unit: 'grapheme', maxLength: 6 }).filter((current) => current !== '');
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(fc.oneof(edit, text.map(typeText)), { maxLength: 40 }), (commands) => {
         const { line } = applyCommands(emptyEditor(), ...commands);
         const boundaries = Array.from(new Intl.Segmenter().segment(line.text), ({ index }) => index);

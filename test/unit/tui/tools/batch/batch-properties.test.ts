@@ -19,7 +19,7 @@ const parseFilled = (template: string, value: unknown) =>
   parseCommand(fillCommand(parseTemplate(withVariable(template)), () => value).text);
 
 describe('a variable in a command', () => {
-  it('becomes part of a name as its text, whatever surrounds it', () => {
+  it('becomes part of a name as its text, whatever surrounds it', async () => {
     const names = ['user:§', 'order:§:state', '§:x', 'jobs{§}', '{§}orders', 'a[§]', '§/§', 'k§', '§'];
     const commands = [
       'write NAME 5',
@@ -28,7 +28,7 @@ describe('a variable in a command', () => {
       'write "NAME" 5',
       "write 'NAME' 5",
     ];
-    fc.assert(
+    await fc.assert(
       fc.property(fc.constantFrom(...names), fc.constantFrom(...commands), text, (name, command, value) => {
         const key = name.replaceAll('§', () => value);
         expect(parseFilled(command.replace('NAME', name), value).arguments).to.deep.equal({ key, value: 5 });
@@ -37,9 +37,9 @@ describe('a variable in a command', () => {
     );
   });
 
-  it('keeps its value and type as a whole argument, flag value or JSON value', () => {
+  it('keeps its value and type as a whole argument, flag value or JSON value', async () => {
     const values = fc.oneof(text, fc.integer(), fc.boolean(), fc.record({ a: fc.array(text, { maxLength: 2 }) }));
-    fc.assert(
+    await fc.assert(
       fc.property(values, (value) => {
         expect(parseFilled('write k §', value).arguments).to.deep.equal({ key: 'k', value });
         expect(parseFilled('enqueue({a:§, b: [§]})', value).arguments).to.deep.equal({ x: { a: value, b: [value] } });
@@ -49,8 +49,8 @@ describe('a variable in a command', () => {
     );
   });
 
-  it('stays inside the string or flag that contains it', () => {
-    fc.assert(
+  it('stays inside the string or flag that contains it', async () => {
+    await fc.assert(
       fc.property(text, (value) => {
         expect(parseFilled(`enqueue ["<§>", 'it\\'s "§"']`, value).arguments).to.deep.equal({
           x: [`<${value}>`, `it's "${value}"`],
@@ -127,8 +127,8 @@ describe('the path of a reply field', () => {
     findFieldPathError(field) === null &&
     findDifference(interpolateExpectation({ field, empty: true }, String), okReply('ls', result)) === null;
 
-  it('selects any name in quotes or through a variable, in a list and in an object', () => {
-    fc.assert(
+  it('selects any name in quotes or through a variable, in a list and in an object', async () => {
+    await fc.assert(
       fc.property(text, (name) => {
         const rows = [{ path: 'other' }, { path: name, size: 7 }];
         const paths = ['result.§.size', 'result[§].size', 'result["§"].size'].map((path) =>
@@ -142,9 +142,9 @@ describe('the path of a reply field', () => {
     );
   });
 
-  it('never reports an existing name as empty if it is written without quotes', () => {
+  it('never reports an existing name as empty if it is written without quotes', async () => {
     const names = text.filter((name) => !name.includes('${'));
-    fc.assert(
+    await fc.assert(
       fc.property(names, (name) => {
         for (const result of [[{ path: name }], [name], { [name]: 1 }])
           expect(passesAsEmpty(`result.${name}`, result)).to.equal(false);

@@ -14,12 +14,12 @@ function histogramOf(...ms: readonly number[]): LatencyHistogram {
 }
 
 describe('the latency histogram', () => {
-  it('reports every quantile within 1.6 %, and never too low', () => {
+  it('reports every quantile within 1.6 %, and never too low', async () => {
     const durations = fc.array(fc.double({ min: 0.001, max: 3_600_000, noNaN: true }), {
       minLength: 1,
       maxLength: 200,
     });
-    fc.assert(
+    await fc.assert(
       fc.property(durations, fc.double({ min: 0, max: 1, noNaN: true }), (ms, q) => {
         const sorted = ms.map((value) => Math.round(value * 1000) / 1000).sort((a, b) => a - b);
         const exact = sorted[Math.max(1, Math.ceil(q * sorted.length)) - 1] as number;

@@ -15,14 +15,14 @@ import { prefers } from '../../../../../tui/tools/gateway/media-types.js';
 import { createParser } from '../../../../../tui/tools/gateway/validation.js';
 
 describe("the gateway's scan of JSON", () => {
-  it("refuses the same numbers and keys as the CLI's parser", () => {
+  it("refuses the same numbers and keys as the CLI's parser", async () => {
     const number = fc.stringMatching(/^-?[1-9]\d{0,19}(\.\d{1,4})?(e[+-]?\d{1,3})?$/);
     const keys: string[] = ['"__proto__"', '"\\u005f_proto__"', '"\\"__proto__"', '"\\\\"', '"9007199254740993"'];
     const property = fc.property(fc.constantFrom(...keys), number, (name, value) => {
       const text = `{${name} : [${value}, "__proto__"]}`;
       expect(tryOr(() => scanJson(text, 100) > 0, false)).to.equal(tryOr(() => Boolean(parseJson(text)), false));
     });
-    fc.assert(property, {
+    await fc.assert(property, {
       seed: 1,
       numRuns: 1000,
       examples: [

@@ -15,9 +15,9 @@ function openDenseTable() {
 }
 
 describe('a dense job table', () => {
-  it('returns and reports the same rows as a map, and stores nothing once all rows are deleted', () => {
+  it('returns and reports the same rows as a map, and stores nothing once all rows are deleted', async () => {
     const anyChange = fc.tuple(fc.nat(40), fc.option(fc.nat(3), { nil: undefined }));
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(anyChange, { size: 'medium' }), (changes) => {
         const { tables, table } = openDenseTable();
         const emptyFingerprint = tables.fingerprint();
