@@ -3,7 +3,7 @@
  * in the variable MUTATION_EDITS. The files in dist/ stay unchanged, so a mutation needs no build.
  */
 import { cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { register } from 'node:module';
+import { registerHooks } from 'node:module';
 import { join } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { transform } from 'esbuild';
@@ -31,7 +31,10 @@ if (backendSources.length > 0) {
   process.env['MUTATED_PROTOCOL'] = copy;
 }
 // A node that imports this file must run the compiled modules, because its bundle lacks the mutation.
-const launcher = [pathToFileURL(join(root, compiledPathOf('node/main.ts'))).href, "import './program.js';"] as const;
-register('./module-hooks.js', import.meta.url, { data: new Map([...sourceByUrl, launcher]) });
-// Mocha loads tests with require(), which skips these hooks but finds the modules that are already loaded.
-for (const url of sourceByUrl.keys()) await import(url);
+sourceByUrl.set(pathToFileURL(join(root, compiledPathOf('node/main.ts'))).href, "import './program.js';");
+registerHooks({
+  load(url, context, nextLoad) {
+    const source = sourceByUrl.get(url);
+    return source === undefined ? nextLoad(url, context) : { format: 'module', source, shortCircuit: true };
+  },
+});

@@ -2,7 +2,7 @@
  * A module hook that lowers the bounds of caches and the periods of sweeps, so that a short run reaches them. Unlike an
  * exemption from the steady-use test, a lower bound still tests that the eviction works.
  */
-import type { LoadHook } from 'node:module';
+import type { LoadHookSync } from 'node:module';
 
 const CONSTANTS_BY_FILE: Readonly<Record<string, Readonly<Record<string, number>>>> = {
   'node/cache/write-deduplicator.js': { IDLE_TIMEOUT_MS: 5000, idle_writers_max: 2 },
@@ -32,8 +32,8 @@ const CONSTANTS_BY_FILE: Readonly<Record<string, Readonly<Record<string, number>
   'protocol/coherence/history.js': { INVALIDATED_KEYS_MAX: 2, RECENT_CHANGES_MAX: 2 },
 };
 
-export const load: LoadHook = async (url, context, nextLoad) => {
-  const loaded = await nextLoad(url, context);
+export const load: LoadHookSync = (url, context, nextLoad) => {
+  const loaded = nextLoad(url, context);
   const [file, constants] = Object.entries(CONSTANTS_BY_FILE).find(([path]) => url.endsWith(`/${path}`)) ?? [];
   if (constants === undefined) return loaded;
   let source = Buffer.from(loaded.source as Uint8Array).toString();
