@@ -40,8 +40,7 @@ interface AddJobOptions extends QueueJobOptions {
   readonly priority?: number;
 }
 
-/** The types are those of Bull Board 9.10, which has no `search`. */
-const OPTION_KEYS: KeysOf<BoardAdapterOptions & { search: unknown }> = {
+const OPTION_KEYS: KeysOf<BoardAdapterOptions> = {
   readOnlyMode: true,
   allowRetries: true,
   prefix: true,
@@ -50,6 +49,7 @@ const OPTION_KEYS: KeysOf<BoardAdapterOptions & { search: unknown }> = {
   delimiter: true,
   externalJobUrl: true,
   jobDataSchema: true,
+  jobNames: true,
   search: true,
 };
 const OPTIONS = new OptionNames('ConcordBoardAdapter', OPTION_KEYS, { readOnly: 'readOnlyMode' });

@@ -36,19 +36,13 @@ describe('the supported versions of Bull Board', () => {
       board.add(new ConcordBoardAdapter(cluster, 'jobs', { search }));
       console.log(JSON.stringify(await (async () => { ${source} })()));
       process.exit();`;
-    const hook = urlOf(`../../support/client/library-versions.js?${version}`);
-    const { stdout } = await promisify(execFile)(process.execPath, [
-      '--import',
-      hook,
-      '--input-type=module',
-      '-e',
-      program,
-    ]);
+    const hook = version === 'oldest' ? ['--import', urlOf('../../support/client/library-versions.js')] : [];
+    const { stdout } = await promisify(execFile)(process.execPath, [...hook, '--input-type=module', '-e', program]);
     return JSON.parse(stdout);
   }
 
   for (const version of ['oldest', 'newest']) {
-    const base = `@bull-board/api-${version}/dist/queueAdapters/base`;
+    const base = `@bull-board/api${version === 'oldest' ? '-oldest' : ''}/dist/queueAdapters/base`;
 
     it(`implements each abstract method of the ${version} version`, () => {
       const methods = namesIn(readPackageFile(`${base}.d.ts`), /^ +abstract (\w+)\(/gm);
@@ -60,7 +54,8 @@ describe('the supported versions of Bull Board', () => {
       // Only Bull Board's own adapters set `allowCompletedRetries`.
       const names = namesIn(readPackageFile(`${base}.js`), /\boptions\.(?!allowCompletedRetries)(\w+)/g);
       expect(names).to.include('readOnlyMode');
-      for (const name of names) new ConcordBoardAdapter(cluster, 'jobs', { [name]: true });
+      for (const name of names)
+        new ConcordBoardAdapter(cluster, 'jobs', { [name]: name === 'jobNames' ? ['mail'] : true });
     });
 
     it(`adds, lists, shows and removes jobs, and pauses a queue, with the ${version} version`, async () => {
