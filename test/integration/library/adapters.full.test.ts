@@ -17,7 +17,7 @@ import { ChildProgram } from '../../support/processes/program.js';
 import { until } from '../../support/until.js';
 
 const APP_PATH = fileURLToPath(new URL('../../support/client/express-app.js', import.meta.url));
-const OLDEST_LIBRARIES_URL = new URL('../../support/client/library-versions.js?oldest', import.meta.url).href;
+const OLDEST_LIBRARIES_URL = new URL('../../support/client/library-versions.js', import.meta.url).href;
 /** The ES module of Keyv 5.0.0 fails to load. */
 const OldestKeyv: typeof Keyv = createRequire(import.meta.url)('keyv-oldest');
 const HOUR_MS = 3_600_000;
@@ -28,9 +28,9 @@ const UNUSUAL_IDS = [
   ...[`${LONG_ID}a`, `${LONG_ID}b`, `${LONG_ID}\ud800`, `${LONG_ID}\ud801`, '\n'.repeat(100)],
 ];
 
-async function collect<T>(items: AsyncIterable<T> | undefined): Promise<T[]> {
+async function collect<T>(items: AsyncIterable<T>): Promise<T[]> {
   const all: T[] = [];
-  for await (const item of items ?? []) all.push(item);
+  for await (const item of items) all.push(item);
   return all;
 }
 
@@ -98,8 +98,7 @@ describe('adapters', () => {
   const hoursLeft = async (key: string) => Math.round(((await cache.ttl(key)) ?? Number.NaN) / HOUR_MS);
 
   describe('ConcordKeyvStore', () => {
-    const createKeyv = (namespace: string, client = cluster) =>
-      new Keyv(new ConcordKeyvStore(client), { namespace, throwOnErrors: true });
+    const createKeyv = (namespace: string, client = cluster) => new Keyv(new ConcordKeyvStore(client), { namespace });
 
     it('returns each kind of value unchanged', async () => {
       const keyv = createKeyv('values');
@@ -123,8 +122,20 @@ describe('adapters', () => {
       const keyv = createKeyv('several');
       const keys = ['a', 'b', 'c', 'd'];
       await keyv.setMany(keys.map((key) => ({ key, value: 1 })));
-      expect([await keyv.deleteMany(['a', 'b', 'a']), await keyv.deleteMany(['b', 'c'])]).to.deep.equal([true, false]);
+      expect(await keyv.deleteMany(['a', 'b', 'a'])).to.deep.equal([true, true, true]);
+      expect(await keyv.deleteMany(['b', 'c'])).to.deep.equal([false, false]);
       expect(await keyv.hasMany(keys)).to.deep.equal([false, false, false, true]);
+    });
+
+    it("gives the cache key an entry's ttl, and no expiry without one", async () => {
+      const keyv = createKeyv('ttls');
+      await keyv.set('a', 1, HOUR_MS);
+      await keyv.setMany([
+        { key: 'b', value: 2 },
+        { key: 'c', value: 3, ttl: 2 * HOUR_MS },
+      ]);
+      const hours = await Promise.all(['a', 'b', 'c'].map((key) => hoursLeft(`keyv:ttls:${key}`)));
+      expect(hours).to.deep.equal([1, Number.POSITIVE_INFINITY, 2]);
     });
 
     it('neither returns nor lists an expired entry', async () => {
@@ -139,17 +150,19 @@ describe('adapters', () => {
       const [first, second] = [createKeyv('first'), createKeyv('second')];
       await first.set('key', 1);
       await second.set('key', 2);
-      expect(await collect(first.iterator?.(undefined))).to.deep.equal([['key', 1]]);
+      expect(await collect(first.iterator())).to.deep.equal([['key', 1]]);
       expect([await first.delete('key'), await second.get('key')]).to.deep.equal([true, 2]);
     });
 
     it('stores, lists and clears keys that are too long or contain reserved characters', async () => {
       const keyv = createKeyv(`{\n${LONG_ID}`);
-      await keyv.setMany(UNUSUAL_IDS.map((key, value) => ({ key, value })));
-      expect(await keyv.getMany(UNUSUAL_IDS)).to.deep.equal([...UNUSUAL_IDS.keys()]);
-      expect(await collect(keyv.iterator?.(undefined))).to.have.deep.members(UNUSUAL_IDS.map((key, i) => [key, i]));
+      // Keyv 6 does not pass an empty key to its store.
+      const keys = UNUSUAL_IDS.filter(Boolean);
+      await keyv.setMany(keys.map((key, value) => ({ key, value })));
+      expect(await keyv.getMany(keys)).to.deep.equal([...keys.keys()]);
+      expect(await collect(keyv.iterator())).to.have.deep.members(keys.map((key, i) => [key, i]));
       await keyv.clear();
-      expect(await keyv.hasMany(UNUSUAL_IDS)).to.not.include(true);
+      expect(await keyv.hasMany(keys)).to.not.include(true);
     });
 
     it('stores, expires, lists, deletes and clears entries with the oldest supported Keyv', async () => {
@@ -161,7 +174,7 @@ describe('adapters', () => {
         1,
       ]);
       expect([await keyv.delete('a'), await keyv.has('a'), await keyv.has('b')]).to.deep.equal([true, false, true]);
-      expect(await collect(keyv.iterator?.(undefined))).to.deep.equal([['b', 2]]);
+      expect(await collect(keyv.iterator())).to.deep.equal([['b', 2]]);
       await keyv.clear();
       expect(await keyv.get('b')).to.equal(undefined);
     });
@@ -195,7 +208,7 @@ describe('adapters', () => {
       const keyv = createKeyv('many');
       const entries = Array.from({ length: 300 }, (_, value) => ({ key: `k${value}`, value }));
       expect(await keyv.setMany(entries)).to.deep.equal(entries.map(() => true));
-      expect(await collect(keyv.iterator?.(undefined))).to.have.lengthOf(300);
+      expect(await collect(keyv.iterator())).to.have.lengthOf(300);
       await keyv.clear();
       expect(await collect(cache.keys('keyv:many:'))).to.deep.equal([]);
     });
@@ -240,7 +253,7 @@ describe('adapters', () => {
     });
 
     it('rejects a value over the size limit, and keeps the previous value', async () => {
-      const keyv = createKeyv('big').on('error', () => {});
+      const keyv = createKeyv('big');
       await keyv.set('key', 1);
       expect([await errorCodeOf(keyv.set('key', 'x'.repeat(900_000))), await keyv.get('key')]).to.deep.equal([
         'TOO_BIG',
@@ -413,7 +426,7 @@ describe('adapters', () => {
       },
       keyv(prefix: string) {
         const keyv = new Keyv(new ConcordKeyvStore(asOtherProcess(cluster), { prefix }), { namespace: '$a' });
-        const count = async () => (await collect(keyv.iterator?.(undefined))).length;
+        const count = async () => (await collect(keyv.iterator())).length;
         return {
           add: (id: string) => keyv.set(id, 1),
           has: (id: string) => keyv.has(id),
@@ -459,8 +472,7 @@ describe('adapters', () => {
 
     const USERS = {
       'session store': (client: Cluster, options = {}) => createSessions(options, client).get('a'),
-      'Keyv store': (client: Cluster, options = {}) =>
-        new Keyv(new ConcordKeyvStore(client, options), { throwOnErrors: true }).get('a'),
+      'Keyv store': (client: Cluster, options = {}) => new Keyv(new ConcordKeyvStore(client, options)).get('a'),
       'rate limit store': (client: Cluster, options = {}) =>
         new ConcordRateLimitStore(client, options).init({ windowMs: 1, limit: 5 }),
     };
@@ -475,7 +487,7 @@ describe('adapters', () => {
 
     it('lets a Keyv get its namespace after its creation, beside one without a namespace', async () => {
       const client = asOtherProcess(cluster);
-      const create = () => new Keyv(new ConcordKeyvStore(client), { throwOnErrors: true });
+      const create = () => new Keyv(new ConcordKeyvStore(client));
       const [early, unnamed, late] = [create(), create(), create()];
       early.namespace = 'early';
       await unnamed.set('a', 1);

@@ -55,7 +55,7 @@ app.get('/logout', (request, response, next) =>
   request.session.destroy((error) => (error ? next(error) : response.end())),
 );
 
-const pages = new Keyv<number>(new ConcordKeyvStore(cluster, options), { namespace: 'pages', throwOnErrors: true });
+const pages = new Keyv<number>(new ConcordKeyvStore(cluster, options), { namespace: 'pages' });
 // Uses all three stores. Responds with the user's previous page, and stores the current one.
 app.get('/page/:page', createLimiter('pages:', 1_000_000, false), async ({ session: { user }, params }, response) => {
   const previousPage = await pages.get(`${user}`);
