@@ -3,12 +3,7 @@ import { join } from 'node:path';
 import * as api from '@opentelemetry/api';
 import { AsyncLocalStorageContextManager } from '@opentelemetry/context-async-hooks';
 import { CompositePropagator, W3CBaggagePropagator, W3CTraceContextPropagator } from '@opentelemetry/core';
-import {
-  BasicTracerProvider,
-  InMemorySpanExporter,
-  type ReadableSpan,
-  SimpleSpanProcessor,
-} from '@opentelemetry/sdk-trace';
+import { InMemorySpanExporter, type ReadableSpan, SimpleSpanProcessor, TracerProvider } from '@opentelemetry/sdk-trace';
 import { expect } from 'chai';
 import type { Cluster, Handler, Message } from '../../../protocol/client/index.js';
 import { startTestCluster, type TestCluster } from '../../../tui/testing.js';
@@ -22,7 +17,7 @@ const require = module.constructor.createRequire(${JSON.stringify(join(projectRo
 const api = require('@opentelemetry/api');
 const sdk = require('@opentelemetry/sdk-trace');
 const exporter = new sdk.InMemorySpanExporter();
-api.trace.setGlobalTracerProvider(new sdk.BasicTracerProvider({ spanProcessors: [new sdk.SimpleSpanProcessor(exporter)] }));
+api.trace.setGlobalTracerProvider(new sdk.TracerProvider({ spanProcessors: [new sdk.SimpleSpanProcessor({ exporter })] }));
 api.context.setGlobalContextManager(new (require('@opentelemetry/context-async-hooks').AsyncLocalStorageContextManager)());
 api.propagation.setGlobalPropagator(new (require('@opentelemetry/core').W3CTraceContextPropagator)());
 require('concord').connect({ nodes: ['${address}'], clientId: 'worker', telemetry: api }).then(async (cluster) => {
@@ -62,7 +57,7 @@ describe('OpenTelemetry tracing', function () {
   }
 
   before(async () => {
-    api.trace.setGlobalTracerProvider(new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] }));
+    api.trace.setGlobalTracerProvider(new TracerProvider({ spanProcessors: [new SimpleSpanProcessor({ exporter })] }));
     api.context.setGlobalContextManager(new AsyncLocalStorageContextManager());
     const propagators = [new W3CTraceContextPropagator(), new W3CBaggagePropagator()];
     api.propagation.setGlobalPropagator(new CompositePropagator({ propagators }));
