@@ -53,9 +53,6 @@ export const QUIRKS: Readonly<Record<string, Quirk>> = {
     avoids: (call, { order }, earlier) =>
       movesToFront(call) && earlier.some((other) => movesToFront(other) && order.prioritized.includes(other.job ?? '')),
   },
-  'Drained scheduler': {
-    avoids: ({ method }, { order }) => method === 'drain' && order.waiting.some((label) => label.startsWith('repeat:')),
-  },
   'Overwriting successor': {
     avoids({ method, job = '' }, { jobs }, earlier) {
       const overwrites = ({ jobId = job, deduplication }: LabelledOptions) =>
@@ -96,7 +93,7 @@ export const QUIRKS: Readonly<Record<string, Quirk>> = {
     avoids(call, view, _, otherView) {
       const removed = new Set(listRemovable(call, view).map((label) => `${call.queue}:${label}`));
       // A parent in the same queue is removed with its last child.
-      for (let count = 0; count < removed.size; ) {
+      for (let count = 0; count < removed.size;) {
         count = removed.size;
         for (const parent of listWaitingOnlyFor(removed, view)) removed.add(`${call.queue}:${parent}`);
       }
