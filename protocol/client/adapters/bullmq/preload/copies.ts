@@ -23,7 +23,7 @@ export interface CopyListener {
   onJest(): void;
 }
 
-/** Node.js 20 has no public synchronous hook for `require`. */
+/** The hooks of `registerHooks()` run before a module does, so they cannot see its exports. */
 interface CompilingModule extends Module {
   _compile(source: string, file: string, ...rest: unknown[]): unknown;
 }

@@ -1,6 +1,6 @@
 /**
  * Detects the queues of a BullMQ that bypassed the CommonJS loader, as in an ES module bundle. A load hook cannot do
- * that: Node.js 20 runs it in an extra thread, and it misses the modules that are imported together with the preload.
+ * that: it misses the modules that are imported together with the preload.
  */
 import { EventEmitter } from 'node:events';
 
