@@ -42,7 +42,7 @@ export function createProcessProbe(): ProcessProbe {
     disk(directory) {
       try {
         // The synchronous call is cheap, because a local file system responds from counters in memory.
-        return toDiskSpace(directory, statfsSync(directory));
+        return toDiskSpace(statfsSync(directory));
       } catch {
         return null;
       }

@@ -52,15 +52,11 @@ export const realFileSystem: FileSystem = {
   },
 
   freeBytes(directory, done) {
-    fs.statfs(directory, (error, stats) =>
-      error ? fail(done, error) : done(null, toDiskSpace(directory, stats).free),
-    );
+    fs.statfs(directory, (error, stats) => (error ? fail(done, error) : done(null, toDiskSpace(stats).free)));
   },
 
   totalBytes(directory, done) {
-    fs.statfs(directory, (error, stats) =>
-      error ? fail(done, error) : done(null, toDiskSpace(directory, stats).size),
-    );
+    fs.statfs(directory, (error, stats) => (error ? fail(done, error) : done(null, toDiskSpace(stats).size)));
   },
 
   syncDirectory(path, done) {

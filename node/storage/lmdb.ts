@@ -213,7 +213,7 @@ function errnoName(code: number): string | undefined {
 }
 
 export function freeBytesOf(directory: string): number {
-  return toDiskSpace(directory, fs.statfsSync(directory)).free;
+  return toDiskSpace(fs.statfsSync(directory)).free;
 }
 
 const SPACE_PROBE_BYTES = 1 << 20;

@@ -151,8 +151,8 @@ describe('manual', () => {
   });
 
   it('names the Node.js version that package.json requires', () => {
-    const [, major] = /^>=(\d+)\.0\.0$/.exec(engines.node) ?? [];
-    expect(readProjectFile('README.md')).to.include(`Node.js ${major} or newer`);
+    const [, version] = /^>=(\d+\.\d+)\.0$/.exec(engines.node) ?? [];
+    expect(readProjectFile('README.md')).to.include(`Node.js ${version} or newer`);
   });
 
   it('mentions the npm scripts for simulation, mutation tests, golden files and the release suites', () => {

@@ -146,7 +146,7 @@ export function inspectDisk(data: string): DiskFacts | null {
   try {
     const stats = statfsSync(directory);
     const { type } = stats;
-    const { free, size } = toDiskSpace(directory, stats);
+    const { free, size } = toDiskSpace(stats);
     const kind = NETWORK_FS_TYPES.has(type) ? 'network' : MEMORY_FS_TYPES.has(type) ? 'memory' : 'local';
     return { directory: data, free, total: size, kind, syncs_ms: measureSyncs(directory) };
   } catch {

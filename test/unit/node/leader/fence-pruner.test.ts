@@ -51,7 +51,7 @@ describe('low-water mark of fencing tokens', () => {
   /**
    * Runs one fenced command for each of `count` locks, numbered from `from`. By default, a lock's token is its number.
    */
-  function useTokens(count: number, from = FIRST_TOKEN, tokenOf = (number: number) => number): void {
+  function presentTokens(count: number, from = FIRST_TOKEN, tokenOf = (number: number) => number): void {
     for (let i = 0; i < count; i++) {
       lane++;
       const fence = `lock-${from + i}:${tokenOf(from + i)}`;
@@ -73,7 +73,7 @@ describe('low-water mark of fencing tokens', () => {
   }
 
   it('rises once enough tokens have accumulated, and every node discards the tokens below it', () => {
-    useTokens(FENCE_PRUNE_THRESHOLD + 1);
+    presentTokens(FENCE_PRUNE_THRESHOLD + 1);
     for (const id of ['n1', 'n2', 'n3']) lowest[id] = FIRST_TOKEN + 500;
     fixture.advance(1000);
     for (const id of ['n1', 'n2', 'n3']) {
@@ -86,14 +86,14 @@ describe('low-water mark of fencing tokens', () => {
   });
 
   it('does not rise while few tokens have accumulated', () => {
-    useTokens(FENCE_PRUNE_THRESHOLD);
+    presentTokens(FENCE_PRUNE_THRESHOLD);
     lowest['n1'] = FIRST_TOKEN + 500;
     fixture.advance(2000);
     expect([floor(), tokenCount()]).to.deep.equal([0, FENCE_PRUNE_THRESHOLD]);
   });
 
   it('adds no log entry while no token can be discarded', () => {
-    useTokens(FENCE_PRUNE_THRESHOLD + 1);
+    presentTokens(FENCE_PRUNE_THRESHOLD + 1);
     lowest['n1'] = FIRST_TOKEN;
     const { last } = shard().raft.log;
     fixture.advance(5000);
@@ -102,18 +102,18 @@ describe('low-water mark of fencing tokens', () => {
   });
 
   it("follows the shard leader's own replica of the coordination group, even if that replica lags, and never falls", () => {
-    useTokens(FENCE_PRUNE_THRESHOLD + 1);
+    presentTokens(FENCE_PRUNE_THRESHOLD + 1);
     lowest = { n1: FIRST_TOKEN + 10, n2: FIRST_TOKEN + 900, n3: FIRST_TOKEN + 5 };
     fixture.advance(1000);
     expect(floor()).to.equal(FIRST_TOKEN + 10);
     fixture.makeLeader('n3', 's0');
-    useTokens(50, FIRST_TOKEN + 2000);
+    presentTokens(50, FIRST_TOKEN + 2000);
     fixture.advance(1000);
     expect(floor('n3'), 'the low-water mark never falls').to.equal(FIRST_TOKEN + 10);
   });
 
   it('is proposed again if the leader did not accept the first proposal', () => {
-    useTokens(FENCE_PRUNE_THRESHOLD + 1);
+    presentTokens(FENCE_PRUNE_THRESHOLD + 1);
     // A leader accepts no proposals during a leadership transfer, and the target never receives the transfer.
     fixture.unreachableReplicas.add('n3/s0');
     expect(shard().raft.transferLeadership('n3', fixture.now)).to.equal(true);
@@ -129,7 +129,7 @@ describe('low-water mark of fencing tokens', () => {
     startCluster(['n1']);
     const { rows_max } = shard().machine.work;
     const count = FENCE_PRUNE_THRESHOLD + 2 * rows_max;
-    useTokens(count);
+    presentTokens(count);
     lowest['n1'] = FIRST_TOKEN + count;
     fixture.runUntil(() => tokenCount() < count);
     expect(tokenCount()).to.equal(count - rows_max);
@@ -142,7 +142,7 @@ describe('low-water mark of fencing tokens', () => {
     const from = (lowest: number) => held.filter(({ token }) => token >= lowest);
     const view = { index: 100_000, held: { count: held.length, from, has: () => true } };
     const pruner = new FencePruner(shard(), () => view);
-    useTokens(FENCE_PRUNE_THRESHOLD + held.length + 1, 10_000);
+    presentTokens(FENCE_PRUNE_THRESHOLD + held.length + 1, 10_000);
     const runRound = () => {
       pruner.onIterationEnd(fixture.now);
       fixture.advance(100);
@@ -169,13 +169,13 @@ describe('low-water mark of fencing tokens', () => {
     ];
     runLockCommand(2, 'lock.acquire', [2, [['build', 3]], 0, 0, 0, 0, '']);
     // Tokens of locks that were released long ago.
-    useTokens(FENCE_PRUNE_THRESHOLD + 1, FIRST_TOKEN, () => 1);
+    presentTokens(FENCE_PRUNE_THRESHOLD + 1, FIRST_TOKEN, () => 1);
     fixture.runUntil(() => tokenCount() <= FENCE_PRUNE_THRESHOLD);
     expect(floor()).to.equal(token);
     expect(fencedRead(`deploy:${token}`)).to.equal(0);
     runLockCommand(3, 'lock.release', [1, 'deploy', 0, 0]);
     runLockCommand(4, 'lock.release', [2, 'build', 0, 0]);
-    useTokens(FENCE_PRUNE_THRESHOLD + 1, FIRST_TOKEN, () => token);
+    presentTokens(FENCE_PRUNE_THRESHOLD + 1, FIRST_TOKEN, () => token);
     fixture.runUntil(() => floor('n3') > token);
     expect(floor('n3')).to.equal(c.applied + 1);
     expect(fencedRead(`deploy:${token}`)).to.equal('FENCED');
@@ -214,7 +214,7 @@ describe('pruning of fencing tokens beside long-held locks', () => {
   const fencesOf = (group: string) => fixture.replica('n1', group).machine.fences;
 
   /** Locks each of `count` new names, uses its token in the group, and releases it. Returns the fences. */
-  function useNewLocks(group: Group, count: number): string[] {
+  function presentNewLocks(group: Group, count: number): string[] {
     return Array.from({ length: count / 50 }).flatMap(() => {
       const fences = acquire(`order${lanes.c}`, 50);
       expect(fences.filter((fence) => !isAccepted(group, fence))).to.deep.equal([]);
@@ -236,7 +236,7 @@ describe('pruning of fencing tokens beside long-held locks', () => {
     it(`discards released tokens in group ${group}, and accepts held tokens that the group has never seen`, () => {
       start();
       const held = acquire('leader', 450);
-      const [released = ''] = useNewLocks(group, 2000);
+      const [released = ''] = presentNewLocks(group, 2000);
       expect(fencesOf(group).size).to.be.at.most(FENCE_PRUNE_THRESHOLD);
       expect(held.filter((fence) => !isAccepted(group, fence))).to.deep.equal([]);
       expect(isAccepted(group, released)).to.equal(false);
@@ -246,10 +246,10 @@ describe('pruning of fencing tokens beside long-held locks', () => {
     start();
     const countExemptLeaders = () => [...fencesOf('s0').exemptTokens.scan('leader', 'leaderz')].length;
     const [kept = '', ...others] = acquire('leader', 450);
-    useNewLocks('s0', 1500);
+    presentNewLocks('s0', 1500);
     expect(countExemptLeaders()).to.equal(450);
     others.forEach(release);
-    useNewLocks('s0', 1500);
+    presentNewLocks('s0', 1500);
     expect(countExemptLeaders()).to.equal(1);
     expect([isAccepted('s0', kept), isAccepted('s0', others[0] ?? '')]).to.deep.equal([true, false]);
   });
@@ -257,7 +257,7 @@ describe('pruning of fencing tokens beside long-held locks', () => {
   it('adds no exemption while the held locks outnumber the tokens that could be discarded', () => {
     start();
     acquire('leader', 500);
-    useNewLocks('s0', 1400);
+    presentNewLocks('s0', 1400);
     expect([fencesOf('s0').size, fencesOf('s0').exemptTokens.size]).to.deep.equal([1400, 0]);
   });
 });

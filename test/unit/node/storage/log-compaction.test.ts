@@ -33,7 +33,7 @@ describe('write-ahead log compaction', () => {
     for (const [i, { segment }] of locations.entries()) {
       release('c', i + 1);
       const next = locations[i + 1]?.segment ?? segment;
-      expect(segmentIds()[0], `after entry ${i + 1}`).to.equal(next > segment ? next : segment);
+      expect(segmentIds()[0], `after entry ${i + 1}`).to.equal(Math.max(next, segment));
     }
   });
 

@@ -13,7 +13,7 @@ describe('client: queue administration', () => {
     const jobs = createQueueShard();
     const requests: string[] = [];
     let isOldRelease = false;
-    const useOldRelease = () => {
+    const pretendOldRelease = () => {
       isOldRelease = true;
     };
     const toResult = (response: unknown) => {
@@ -31,7 +31,7 @@ describe('client: queue administration', () => {
     return {
       ...jobs,
       requests,
-      useOldRelease,
+      pretendOldRelease,
       queue: new RemoteQueueAdmin<unknown>(connection.compatibility, () => ({ group: 's0', name })),
     };
   }
