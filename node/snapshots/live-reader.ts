@@ -8,6 +8,8 @@
  * reader returns its deletion next. The receiver therefore never needs more space than the sender's state.
  */
 import type { StateStore } from '../environment/state-store.js';
+import { isPageRow, withRowKind, zeroRemovedBodies } from '../services/messages/removed-bodies.js';
+import { ROW_KIND } from '../services/messages/row-formats.js';
 import type { CheckpointMetadata } from '../storage/checkpoint-metadata.js';
 import type { ChangedRow } from './chunks.js';
 
@@ -128,10 +130,21 @@ export class LiveReader {
       const rows = reader.next(bytes_max);
       this.#scannedKey = rows.at(-1)?.key.toString('latin1') ?? this.#scannedKey;
       this.#isScanned = rows.length === 0;
-      return rows;
+      return rows.map((row) => this.#zeroRemovedBodies(row));
     } finally {
       reader.close();
     }
+  }
+
+  /**
+   * The receiver may already have erased the removed bodies. If the page's two rows are from different checkpoints,
+   * either the bodies are the same in both, or they have changed and will be read again.
+   */
+  #zeroRemovedBodies(row: ChangedRow): ChangedRow {
+    const { key, value } = row;
+    if (value === null || !isPageRow(key, ROW_KIND.bodies)) return row;
+    const states = this.#store.get(this.#space, withRowKind(key, ROW_KIND.states));
+    return states === undefined ? row : { key, value: zeroRemovedBodies(value, states) };
   }
 
   #takeDeletions(bytes_max: number): ChangedRow[] {
@@ -155,7 +168,7 @@ export class LiveReader {
       this.#changedKeys.delete(text);
       const key = Buffer.from(text, 'latin1');
       const value = this.#store.get(this.#space, key) ?? null;
-      rows.push({ key, value });
+      rows.push(this.#zeroRemovedBodies({ key, value }));
       bytes += key.length + (value?.length ?? 0);
     }
     return rows;

@@ -8,7 +8,10 @@ import { compactWithPurge } from '../files/file-client.js';
 import {
   drainQueue,
   EnqueueLoad,
+  makeLeader,
   membersOf,
+  runUntilCompacted,
+  SMALL_BUDGETS,
   STEP_TIMEOUT_MS,
   startCluster,
   waitForConvergence,
@@ -80,4 +83,34 @@ describe('a compaction with a purge', () => {
         QUEUES.map(() => ({ id: 2, body: 'kept' })),
       );
     });
+});
+
+describe('a node that falls behind after its purge', () => {
+  it('gets no removed body in the snapshot of a leader that is not yet purged', async () => {
+    const cluster = await startCluster(SMALL_BUDGETS);
+    const client = await cluster.result(cluster.client('a'));
+    const queue = client.queue('mail');
+    const hasSecret = (id: string) => {
+      const { stores } = cluster.machine(id);
+      const spaces = stores.directories().flatMap((directory) => [...stores.flushedContent(directory).spaces.values()]);
+      return spaces.flat().some(({ sealed }) => sealed.includes(SECRET));
+    };
+    const load = new EnqueueLoad(cluster, client, { pause_ms: 2 });
+    const compactLogs = () => runUntilCompacted(cluster, load, 'n3', cluster.replica('n1', 's0')?.raft.log.last ?? 0);
+    for (const body of [SECRET, 'kept']) await cluster.result(queue.enqueue(body));
+    await compactLogs();
+    await cluster.result(client.command('queue.discard', [1], { queue: 'mail' }));
+    expect(await compactWithPurge(cluster, client, 'n3')).to.equal(null);
+    cluster.kill('n3');
+    await compactLogs();
+    await load.stop();
+    cluster.start('n3');
+    await cluster.until(() => cluster.faultCounts.has('snapshot installed'), STEP_TIMEOUT_MS);
+    expect(await waitForConvergence(cluster)).to.equal(true);
+    // A simulated store's copy zeroes nothing, so the former state of n3 has the body.
+    await cluster.until(() => cluster.machine('n3').countOrphanedSpaces() === 0, STEP_TIMEOUT_MS);
+    expect([hasSecret('n1'), hasSecret('n3')]).to.deep.equal([true, false]);
+    await makeLeader(cluster, 'n3', 's0');
+    expect(await drainQueue(cluster, queue)).to.deep.equal(['kept']);
+  });
 });
