@@ -26,6 +26,8 @@ import { type CheckpointMetadata, readCheckpointMetadata } from '../storage/chec
 import { ChunkReader } from './chunk-reader.js';
 import { restoreToScratch } from './trial-restore.js';
 
+const UNREADABLE_PATHS_MAX = 100;
+
 interface LoadedGroup {
   readonly machine: GroupMachine;
   readonly takenAt: Instant & { readonly wall: number };
@@ -98,10 +100,11 @@ class BackupExport {
     const unmatched = this.#patterns
       .filter(({ isUsed, text }) => !isUsed && text !== '*')
       .map(({ kind, text }) => `--${kind} ${text}`);
-    yield [
-      'summary',
-      { archive, date, missing_shards, unmatched, ...this.#omitted, unreadable_files: [...this.#unreadable] },
-    ];
+    const unreadable = {
+      unreadable_files: this.#unreadable.size,
+      unreadable_paths: [...this.#unreadable].slice(0, UNREADABLE_PATHS_MAX),
+    };
+    yield ['summary', { archive, date, missing_shards, unmatched, ...this.#omitted, ...unreadable }];
     // The queues go first, because they refuse other writes until they have ended.
     for (const [shard, queues] of queuesByShard)
       if (queues.size > 0) yield* this.#exportQueues(await this.#load(shard), queues);

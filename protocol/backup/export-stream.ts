@@ -60,8 +60,10 @@ export interface ExportSummary {
   readonly ephemeral_keys: number;
   readonly expired_files: number;
   readonly earlier_versions: number;
-  /** The selected files whose contents the backup lacks. */
-  readonly unreadable_files: readonly string[];
+  /** The number of selected files whose contents the backup lacks. */
+  readonly unreadable_files: number;
+  /** The paths of the first unreadable files. All paths might not fit into one frame. */
+  readonly unreadable_paths: readonly string[];
 }
 
 /**

@@ -132,6 +132,29 @@ describe('a backup of a cluster that has lost the contents of two files', functi
   });
 });
 
+describe('a backup that lacks the contents of more files than one frame can name', function () {
+  this.timeout(120_000);
+  const shared = useSharedCluster({ nodes: 1 });
+
+  it('lets `restore` copy the other data, and report the number of those files and their first paths', async () => {
+    const { cluster, client } = shared();
+    const paths = Array.from({ length: 1100 }, (_, i) => `${1000 + i}`.padEnd(1000, 'x'));
+    for (let first = 0; first < paths.length; first += 50)
+      await Promise.all(paths.slice(first, first + 50).map((path) => client.files.put(path, Buffer.from('lost'))));
+    await client.files.put('readable', Buffer.alloc(0));
+    await loseContents(cluster, 'n1');
+    await cluster.start();
+    await runIn(cluster, 'concord CONNECT backup many');
+    await client.files.remove('readable');
+    const { code, out, err } = await runIn(cluster, 'concord CONNECT --json restore many.incomplete --file "*"');
+    expect(code, out + err).to.equal(0);
+    const { files, left_out } = JSON.parse(out).result;
+    expect(files).to.equal(1);
+    expect(left_out).to.deep.include({ unreadable_files: 1100, unreadable_paths: paths.slice(0, 100) });
+    expect(out + err).to.include('and 1090 more');
+  });
+});
+
 describe('a backup whose file contents are unavailable at first', function () {
   this.timeout(120_000);
   const createCluster = useClusters();

@@ -59,7 +59,7 @@ export const RESTORE_COMMANDS = {
     returns: '{file, date, dry_run, queues, jobs, keys, files, present, left_out, plan}',
     help: 'copy queues, keys or files from a backup into the running cluster',
     details:
-      'Nothing is overwritten or merged: if a selected name has other data in the cluster, the command fails before it writes anything. Jobs that were acknowledged after the backup run again. A queue delivers nothing and refuses other writes until it is complete. If the command is interrupted, repeat it. --timeout applies to each request. TMPDIR needs space for all data of the backup. To restore a whole cluster, run `concord-node setup --from file`.\n`present`: the number of names that already have the data of the backup.\n`left_out`: the number of `expired_jobs`, `expired_keys`, `expired_files`, `ephemeral_keys`, `earlier_versions` of files, `events`, `quarantines`, `dedup_windows` and BullMQ metadata keys that the cluster already has (`kept_keys`), and the paths of `unreadable_files`.\n`plan`: with --dry-run, `{kind, name, action, size}` of each name. The size of a queue is its number of jobs.',
+      'Nothing is overwritten or merged: if a selected name has other data in the cluster, the command fails before it writes anything. Jobs that were acknowledged after the backup run again. A queue delivers nothing and refuses other writes until it is complete. If the command is interrupted, repeat it. --timeout applies to each request. TMPDIR needs space for all data of the backup. To restore a whole cluster, run `concord-node setup --from file`.\n`present`: the number of names that already have the data of the backup.\n`left_out`: the number of `expired_jobs`, `expired_keys`, `expired_files`, `ephemeral_keys`, `earlier_versions` of files, `events`, `quarantines`, `dedup_windows`, BullMQ metadata keys that the cluster already has (`kept_keys`) and `unreadable_files`, and the first 100 `unreadable_paths`.\n`plan`: with --dry-run, `{kind, name, action, size}` of each name. The size of a queue is its number of jobs.',
     examples: [
       'restore monday.backup --queue mail',
       'restore monday.backup --key "user:*" --file "avatars/*" --dry-run',
@@ -140,11 +140,10 @@ async function restore(
     left_out: countLeftOut(summary, outlines, counts.kept),
     plan: plan.sort((a, b) => compare(a.kind, b.kind) || compare(a.name, b.name)),
   };
-  const { missing_shards, unreadable_files } = summary;
+  const { missing_shards, unreadable_files, unreadable_paths } = summary;
   const notes = [
     missing_shards.length > 0 && `the backup lacks the queues and keys of these shards: ${missing_shards.join(', ')}`,
-    unreadable_files.length > 0 &&
-      `the backup lacks the contents of ${listFirst(unreadable_files, unreadable_files.length, ', ')}`,
+    unreadable_files > 0 && `the backup lacks the contents of ${listFirst(unreadable_paths, unreadable_files, ', ')}`,
   ].filter((note) => note !== false);
   return { result, ...(notes.length > 0 && { notes }) };
 }
@@ -190,13 +189,13 @@ function explainInterruption(error: unknown): never {
 }
 
 function countLeftOut(summary: ExportSummary, outlines: readonly QueueOutline[], kept_keys: number) {
-  const { expired_keys, expired_files, ephemeral_keys, earlier_versions, unreadable_files } = summary;
+  const { expired_keys, expired_files, ephemeral_keys, earlier_versions, unreadable_files, unreadable_paths } = summary;
   const total = (field: 'expired_jobs' | 'events' | 'quarantines' | 'has_dedup_ids') =>
     outlines.reduce((sum, outline) => sum + Number(outline[field]), 0);
   return {
     ...{ expired_jobs: total('expired_jobs'), expired_keys, expired_files, ephemeral_keys, earlier_versions },
     ...{ events: total('events'), quarantines: total('quarantines'), dedup_windows: total('has_dedup_ids') },
-    ...{ kept_keys, unreadable_files },
+    ...{ kept_keys, unreadable_files, unreadable_paths },
   };
 }
 
@@ -211,7 +210,7 @@ function formatResult({ date, dry_run, queues, jobs, keys, files, present, left_
     'expired file': left_out.expired_files,
     'ephemeral key': left_out.ephemeral_keys,
     'earlier file version': left_out.earlier_versions,
-    'unreadable file': left_out.unreadable_files.length,
+    'unreadable file': left_out.unreadable_files,
     'job event': left_out.events,
     quarantine: left_out.quarantines,
     'deduplication window': left_out.dedup_windows,
