@@ -86,8 +86,10 @@ class BackupExport {
       for (const queue of queues) {
         const outline = exporter.outline(queue);
         // The scratch copy has the counters of a new cluster.
-        yield ['queue', { ...outline, last_id: outline.last_id - RESTORE_COUNTER_OFFSET }];
+        yield ['queue', { ...outline, last_id: outline.last_id - RESTORE_COUNTER_OFFSET }, this.#restored.sha256];
       }
+      // The check of a BullMQ queue's key depends on that of its queue.
+      yield ['barrier'];
       yield* this.#keysOf(group, queues, 'all');
     }
     for (const [file, version] of await this.#listFiles()) {
@@ -150,10 +152,13 @@ class BackupExport {
       const row = isSelected && part !== (isOfQueue ? 'others' : 'bullmq') ? keys.find(key) : undefined;
       if (row === undefined) continue;
       const expires_at = toUnix(row.expires, takenAt);
-      const is_optional = isOfQueue && (kind === 'meta' || kind === 'metrics');
+      const owner = {
+        queue: isOfQueue ? queue : null,
+        is_optional: isOfQueue && (kind === 'meta' || kind === 'metrics'),
+      };
       if (bindings.has(key)) this.#omitted.ephemeral_keys++;
       else if (expires_at > 0 && expires_at <= this.#now) this.#omitted.expired_keys++;
-      else yield ['key', { key, value, expires_at, is_evictable: row.rank !== undefined, is_optional }] as const;
+      else yield ['key', { key, value, expires_at, is_evictable: row.rank !== undefined, ...owner }] as const;
     }
   }
 

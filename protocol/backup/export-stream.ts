@@ -39,6 +39,8 @@ export interface ExportedKey {
   readonly is_evictable: boolean;
   /** True for the keys that a running BullMQ backend creates again. The target's value then stays. */
   readonly is_optional: boolean;
+  /** The selected BullMQ queue that owns the key, or null. Such a key is written before its queue's `end`. */
+  readonly queue: string | null;
 }
 
 export interface ExportedFile {
@@ -68,10 +70,11 @@ export interface ExportSummary {
 
 /**
  * The messages up to `summary` list the selection, so that the receiver can check it before it writes anything. The
- * later ones carry the data. A `barrier` requires that all earlier data has been written.
+ * later ones carry the data. A `barrier` requires that all earlier names have been checked, or that all
+ * earlier data has been written.
  */
 export type ExportMessage =
-  | readonly ['queue', QueueOutline]
+  | readonly ['queue', QueueOutline, archive: string]
   | readonly ['key', ExportedKey]
   | readonly ['file', ExportedFile]
   | readonly ['summary', ExportSummary]

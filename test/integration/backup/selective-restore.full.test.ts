@@ -147,6 +147,36 @@ describe('concord restore', function () {
       await app.close();
     }
   });
+
+  it("continues after it was killed, and keeps the changes of a complete BullMQ queue's keys", async () => {
+    const { client, cluster } = shared();
+    const app = new ScenarioApp({ library: bullmq, factory: createBullMQBackend(client), connection: {} });
+    try {
+      const { queue } = app;
+      await queue.add('welcome', {}, { deduplication: { id: 'once', ttl: HOUR_MS } });
+      await queue.upsertJobScheduler('nightly', { pattern: '0 3 * * *' });
+      // These keys follow the queue, and keep the restore running until it is killed.
+      for (let first = 0; first < 10_000; first += 500)
+        await Promise.all(Array.from({ length: 500 }, (_, i) => client.cache().set(`slow:${first + i}`, i)));
+      await resultOf('concord backup running.backup');
+      await queue.obliterate({ force: true });
+      const args = ['restore', 'running.backup', '--queue', `{bull}${app.name}`, '--key', 'slow:*'];
+      const killed = spawn(process.execPath, [CLI_PROGRAM, ...args, '--connect', cluster.addresses.join()], {
+        cwd: cluster.directory,
+      });
+      const native = client.queue(`{bull}${app.name}`);
+      while (((await native.size()) === 0 || (await native.why()).cause === 'restoring') && killed.exitCode === null);
+      killed.kill('SIGKILL');
+      await once(killed, 'exit');
+      expect(await queue.removeDeduplicationKey('once')).to.equal(1);
+      await queue.upsertJobScheduler('nightly', { pattern: '0 4 * * *' });
+      expect(await resultOf(`concord "${args.join('" "')}"`)).to.include({ queues: 0, keys: 0 });
+      expect(await queue.getDeduplicationJobId('once')).to.equal(null);
+      expect(await queue.getJobScheduler('nightly')).to.include({ pattern: '0 4 * * *' });
+    } finally {
+      await app.close();
+    }
+  });
 });
 
 for (const backup of readdirSync(fixturePath('')).filter((name) => name.endsWith('.backup')))

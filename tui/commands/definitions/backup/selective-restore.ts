@@ -44,6 +44,7 @@ export class SelectiveRestore {
   readonly #call: CommandCall;
   readonly #messages: AsyncIterator<SizedMessage>;
   readonly #pool = new TaskPool(SLOTS);
+  readonly #queueConflicts = new Map<string, string>();
   readonly #presentFiles = new Set<string>();
   readonly #totals = { jobs: 0, keys: 0, files: 0 };
   readonly #counts = { jobs: 0, keys: 0, files: 0 };
@@ -57,11 +58,11 @@ export class SelectiveRestore {
 
   /** Compares each selected name with the cluster, and writes nothing. */
   async plan(onPlanned: (planned: PlannedName) => void): Promise<ExportSummary> {
-    const outlines: QueueOutline[] = [];
     this.#call.updateMeter('reading the backup');
     for (;;) {
       const [message] = await this.#next();
-      if (message[0] === 'queue') outlines.push(message[1]);
+      if (message[0] === 'queue') await this.#pool.start(() => this.#checkQueue(message[1], message[2]), COMMAND_SLOTS);
+      else if (message[0] === 'barrier') await this.#pool.drain();
       else if (message[0] === 'key') {
         this.#totals.keys++;
         await this.#pool.start(async () => onPlanned(await this.#planKey(message[1])), slotsOf(message[1]));
@@ -69,11 +70,12 @@ export class SelectiveRestore {
         this.#totals.files++;
         await this.#pool.start(async () => onPlanned(await this.#planFile(message[1])));
       } else if (message[0] === 'summary') {
-        await this.#planQueues(message[1].archive, outlines, onPlanned);
+        await this.#pool.drain();
+        this.#planQueues(onPlanned);
         return message[1];
       }
       this.#updateMeter(
-        () => `checking ${formatCount(this.#totals.keys + this.#totals.files + outlines.length)} names`,
+        () => `checking ${formatCount(this.#totals.keys + this.#totals.files + this.queues.size)} names`,
       );
     }
   }
@@ -102,24 +104,25 @@ export class SelectiveRestore {
     }
   }
 
-  async #planQueues(archive: string, outlines: readonly QueueOutline[], onPlanned: (planned: PlannedName) => void) {
-    const problems = new Map<string, string>();
-    for (const outline of outlines) this.queues.set(outline.queue, new QueueRestorer(this.#target, archive, outline));
-    await this.#forEachQueue((restorer) =>
-      restorer.check().catch((error: unknown) => {
-        if (!isConflict(error)) throw error;
-        problems.set(restorer.outline.queue, error.message);
-      }),
-    );
+  async #checkQueue(outline: QueueOutline, archive: string): Promise<void> {
+    const restorer = new QueueRestorer(this.#target, archive, outline);
+    this.queues.set(outline.queue, restorer);
+    await restorer.check().catch((error: unknown) => {
+      if (!isConflict(error)) throw error;
+      this.#queueConflicts.set(outline.queue, error.message);
+    });
+  }
+
+  #planQueues(onPlanned: (planned: PlannedName) => void): void {
     for (const [name, { outline, earlier }] of this.queues) {
-      const problem = problems.get(name) ?? this.#findFlowProblem(name);
+      const problem = this.#queueConflicts.get(name) ?? this.#findFlowProblem(name);
       const action = earlier === 'ended' ? 'present' : earlier === 'nothing' ? 'restore' : 'continue';
       this.#totals.jobs += outline.jobs;
       onPlanned({
         kind: 'queue',
         name,
         size: outline.jobs,
-        ...(problem ? { action: 'refused', problem, breaksFlow: !problems.has(name) } : { action }),
+        ...(problem ? { action: 'refused', problem, breaksFlow: !this.#queueConflicts.has(name) } : { action }),
       });
     }
   }
@@ -152,11 +155,17 @@ export class SelectiveRestore {
     await this.#pool.drain();
   }
 
-  async #planKey({ key, value, is_optional }: ExportedKey): Promise<PlannedName> {
+  /** True if an earlier run has restored the queue with its keys. The queue has run since, and can have changed them. */
+  #hasEnded(queue: string | null): boolean {
+    return queue !== null && this.queues.get(queue)?.earlier === 'ended';
+  }
+
+  async #planKey({ key, value, is_optional, queue }: ExportedKey): Promise<PlannedName> {
+    const planned = { kind: 'key', name: key, size: value.length } as const;
+    if (this.#hasEnded(queue)) return { ...planned, action: 'present' };
     const options = { ...this.#options, key };
     const found = (await this.#cluster.read('line.lookup', [false, 0], options)).value;
     const [current] = (found ?? (await this.#cluster.command('line.read', [], options)).value) as ResultOf<'line.read'>;
-    const planned = { kind: 'key', name: key, size: value.length } as const;
     if (current === null || current.equals(value))
       return { ...planned, action: current === null ? 'restore' : 'present' };
     return is_optional
@@ -165,10 +174,10 @@ export class SelectiveRestore {
   }
 
   async #writeKey(exported: ExportedKey): Promise<void> {
-    const { key, value, expires_at, is_evictable } = exported;
+    const { key, value, expires_at, is_evictable, queue } = exported;
     const expire_ms = expires_at === 0 ? 0 : expires_at - Date.now();
     this.#counts.keys++;
-    if (expires_at > 0 && expire_ms <= 0) return;
+    if (this.#hasEnded(queue) || (expires_at > 0 && expire_ms <= 0)) return;
     try {
       await this.#cluster.command('line.write', [value, expire_ms, ['version', 0], is_evictable], {
         ...this.#options,
@@ -214,7 +223,7 @@ export class SelectiveRestore {
   }
 
   async *#readChunks(size: number): AsyncGenerator<Buffer> {
-    for (let left = size; left > 0; ) {
+    for (let left = size; left > 0;) {
       const [message] = await this.#next();
       const chunk = (message as Extract<ExportMessage, readonly ['chunk', Buffer]>)[1];
       left -= chunk.length;
