@@ -8,7 +8,7 @@ import { buffer } from 'node:stream/consumers';
 import * as bullmq from 'bullmq';
 import { expect } from 'chai';
 import { createBullMQBackend } from '../../../protocol/client/adapters/bullmq.js';
-import { ScenarioApp } from '../../support/client/bullmq/scenario.js';
+import { errorOf, ScenarioApp } from '../../support/client/bullmq/scenario.js';
 import { useSharedCluster } from '../../support/processes/cluster.js';
 import { CLI_PROGRAM } from '../../support/processes/programs.js';
 import { runBash } from '../../support/processes/shell.js';
@@ -173,6 +173,25 @@ describe('concord restore', function () {
       expect(await resultOf(`concord "${args.join('" "')}"`)).to.include({ queues: 0, keys: 0 });
       expect(await queue.getDeduplicationJobId('once')).to.equal(null);
       expect(await queue.getJobScheduler('nightly')).to.include({ pattern: '0 4 * * *' });
+    } finally {
+      await app.close();
+    }
+  });
+
+  it('lets a BullMQ worker that starts during it wait without errors', async () => {
+    const { client } = shared();
+    const app = new ScenarioApp({ library: bullmq, factory: createBullMQBackend(client), connection: {} });
+    try {
+      const options = { queue: `{bull}${app.name}` };
+      await client.command('queue.restore_begin', ['archive', [], 0], options);
+      const worker = app.worker(async () => {}, { stalledInterval: 50 });
+      const completed = once(worker, 'completed');
+      expect(await worker.getBackend().moveStalledJobsToWait()).to.deep.equal([]);
+      expect(await errorOf(app.queue.drain())).to.contain('is being restored');
+      await client.command('queue.restore_end', ['archive', 0, true], options);
+      await app.add('first');
+      await completed;
+      expect(app.errors).to.deep.equal([]);
     } finally {
       await app.close();
     }

@@ -10,7 +10,7 @@ import { QUEUE_NAMING, queueOrDefault } from '../../../../protocol/schema/servic
 import { QUEUE_RESTORE_SERVICE } from '../../../../protocol/schema/services/queues/queue-restore.js';
 import { cliNameOf, QUEUE_DEFAULTS } from '../../../../protocol/schema/services/queues/queue-settings.js';
 import { hasBudget } from '../../../engine/entry-budget.js';
-import { NULL_VALUE } from '../../../engine/fast-codec.js';
+import { NULL_VALUE, readArgument } from '../../../engine/fast-codec.js';
 import {
   type GroupService,
   type Handlers,
@@ -71,9 +71,12 @@ export class QueueRestoreService implements GroupService<typeof QUEUE_RESTORE_SE
   }
 
   /** `QueueCapacity` refuses the jobs that a command adds to a queue which its envelope does not name. */
-  screen({ operation, name }: ProposedCommand): Outcome | undefined {
+  screen({ operation, name, body }: ProposedCommand): Outcome | undefined {
     const refusal = this.#lifecycle.restores.refuse(queueOrDefault(name));
     if (refusal === undefined || ALLOWED_OPERATIONS.has(operation)) return undefined;
+    // A BullMQ worker checks for stalled jobs while it waits. The check finds none, because no job is active.
+    if (operation === OPERATIONS['bullmq.manage'].number && readArgument('bullmq.manage', body)?.action === 'stalled')
+      return undefined;
     const { kind, nameRule } = findOperation(operation)?.operation ?? {};
     return kind === 'command' && nameRule === QUEUE_NAMING ? refusal : undefined;
   }
