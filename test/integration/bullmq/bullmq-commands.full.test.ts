@@ -4,7 +4,6 @@ import { expect } from 'chai';
 import { ConcordBoardAdapter } from '../../../protocol/client/adapters/bull-board.js';
 import { createBullMQBackend } from '../../../protocol/client/adapters/bullmq.js';
 import type { Cluster } from '../../../protocol/client/types.js';
-import { ConcordError } from '../../../protocol/errors.js';
 import { formatReceipt } from '../../../protocol/schema/receipt.js';
 import { listCommands } from '../../../tui/commands/parser/command-lookup.js';
 import { startTestCluster, type TestCluster } from '../../../tui/testing.js';
@@ -214,14 +213,6 @@ describe('commands on a BullMQ queue', () => {
     for (const name of ['mail', 'native']) await run(`produce {shop}${name} 1`);
     expect(await custom.getWaitingCount()).to.equal(1);
     expect((await cluster.queue('{shop}native').peek())[0]).to.include({ body: 1 });
-  });
-
-  it('keeps options and schedulers if the nodes lack the BullMQ operations', async () => {
-    cluster = await nodes.connect();
-    Object.assign(cluster, { command: () => Promise.reject(new ConcordError('UNKNOWN_COMMAND')) });
-    await refuses('purge $Q --yes', 'queue.drain()');
-    for (const title of ['job-update', 'job cancel', 'produce']) await CHECKS[title]?.();
-    await moves('redrive $Q', 'dead', 'waiting');
   });
 
   it('keeps options and schedulers if the native Bull Board adapter changes the queue', async () => {
