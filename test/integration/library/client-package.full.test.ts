@@ -61,7 +61,14 @@ const TYPED_RESULTS = `
   }`;
 
 /** The libraries that the adapters work with, and their types. */
-const ADAPTED_LIBRARIES = ['keyv', 'express-session', 'express-rate-limit', '@types/express-session', '@bull-board'];
+const ADAPTED_LIBRARIES = [
+  'keyv',
+  'keyv-oldest',
+  'express-session',
+  'express-rate-limit',
+  '@types/express-session',
+  '@bull-board',
+];
 
 /** Passes each adapter of the package `name` to its library. */
 const typedAdapters = (name: string) => `
@@ -73,8 +80,9 @@ const typedAdapters = (name: string) => `
   import type { BaseAdapter } from '@bull-board/api/baseAdapter';
   import type { Store as LimiterStore } from 'express-rate-limit';
   import type { Store as SessionStore } from 'express-session';
-  import type { KeyvStoreAdapter } from 'keyv';
-  export const createStores = (cluster: Cluster): [KeyvStoreAdapter, SessionStore, LimiterStore] => [
+  import type { KeyvBridgeStore } from 'keyv';
+  import type { KeyvStoreAdapter } from 'keyv-oldest';
+  export const createStores = (cluster: Cluster): [KeyvBridgeStore & KeyvStoreAdapter, SessionStore, LimiterStore] => [
     new ConcordKeyvStore(cluster, { durability: 'quorum' }),
     new ConcordSessionStore(cluster, { expire_ms: 1 }),
     // @ts-expect-error: a prefix is a string
