@@ -166,13 +166,11 @@ const CHECKS: Record<string, () => Promise<unknown>> = {
 };
 
 describe('commands on a BullMQ queue', () => {
-  let appCluster: Cluster;
   before(async () => {
     nodes = await startTestCluster({ nodes: 1 });
-    appCluster = await nodes.connect({ timeout_ms: 30_000 });
+    cluster = await nodes.connect({ timeout_ms: 30_000 });
   });
   beforeEach(async () => {
-    cluster = appCluster;
     app = new ScenarioApp({ library: bullmq, factory: createBullMQBackend(cluster), connection: {} });
     queue = `{bull}${app.name}`;
     await cluster.queue(queue).settings({ keep_ms: HOUR_MS });
