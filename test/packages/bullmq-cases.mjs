@@ -1,7 +1,7 @@
 // The cases of run.mjs that follow the recipes in protocol/client/docs/bullmq-setups.md.
 import { readFileSync } from 'node:fs';
 
-export const BULLMQ_TOOLS = ['bullmq@6.9.0', 'ioredis@6.2.0', 'pm2@7.0.4', 'ts-node@10.9.2'];
+export const BULLMQ_TOOLS = ['bullmq@6.9.14', 'ioredis@6.2.0', 'pm2@7.1.5', 'ts-node@10.9.2'];
 
 const PAGE = readFileSync('protocol/client/docs/bullmq-setups.md', 'utf8');
 /** Returns the first code span in the row of a setup. */

@@ -40,10 +40,10 @@ const optionalPeer = (name: string, range: string) => ({
 });
 /** The latest versions in the mock registry, with peers that the real libraries have. */
 const LATEST = [
-  { name: 'bullmq', version: '6.9.0', ...optionalPeer('redis', '>=5.0.0') },
-  { name: '@bull-board/api', version: '9.10.1', ...optionalPeer('bullmq', '^5.56.0 || ^6.0.0') },
+  { name: 'bullmq', version: '6.9.14', ...optionalPeer('redis', '>=5.0.0') },
+  { name: '@bull-board/api', version: '9.16.0', ...optionalPeer('bullmq', '^5.56.0 || ^6.0.0') },
   { name: 'express-session', version: '1.19.0' },
-  { name: 'keyv', version: '5.6.0' },
+  { name: 'keyv', version: '6.3.0' },
   { name: 'express-rate-limit', version: '8.7.6' },
   { name: 'redis', version: '5.0.0' },
 ];

@@ -12,10 +12,10 @@ import { BULLMQ_CASES, BULLMQ_TOOLS } from './bullmq-cases.mjs';
 const TOOLS = [
   'jest@30.5.2',
   'jest29@npm:jest@29.7.0',
-  'vitest@3.2.7',
+  'vitest@5.1.2',
   'typescript@5.9.3',
-  'typescript7@npm:typescript@7.0.2',
-  '@types/node@20.19.43',
+  'typescript7@npm:typescript@7.1.2',
+  '@types/node@26.6.13',
 ];
 /** One supported and one unsupported library, for the adapters' version check. */
 const ADAPTED_LIBRARIES = ['express-session@1.19.0', 'bullmq@5.1.0'];
