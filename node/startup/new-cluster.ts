@@ -12,7 +12,7 @@ import { keyPrefixOf } from '../engine/tables/checkpoint-view.js';
 import { ROWS_VERSION } from '../engine/tables/row-store.js';
 import { numberRow, type RowCodec } from '../engine/tables/stored-table.js';
 import { type KeyCodec, numberKey, stringKey } from '../engine/tables/table-keys.js';
-import { KEY_ROW, VERSION_ROW } from '../services/cache/rows.js';
+import { KEY_ROW, LINE_ROW, VERSION_ROW } from '../services/cache/rows.js';
 import { CLUSTER_INFO_ROW } from '../services/cluster/cluster-map.js';
 import { MEMBER_ROW } from '../services/cluster/members.js';
 import { PLACEMENT_ROW } from '../services/cluster/placements.js';
@@ -131,6 +131,10 @@ export function createRowTransform(
     'queues.ids': jumpByNumber,
     'cache.versions': mapRowValue(numberKey, VERSION_ROW, (version) => version + RESTORE_COUNTER_OFFSET),
     'cache.keys': mapRowValue(stringKey, KEY_ROW, (row) => ({ ...row, version: row.version + RESTORE_COUNTER_OFFSET })),
+    // Without a backup replica, the end of the old owner's session is no loss. The jump covers its unflushed versions.
+    'cache.lines': mapRowValue(stringKey, LINE_ROW, (line) => (line.isOrphaned ? line : { ...line, backup: 0 })),
+    'cache.losses': () => null,
+    'cache.losses.expiry': () => null,
   };
   return (key, value) => {
     const nameEnd = key.indexOf(0);

@@ -78,7 +78,8 @@ export class ShardPruner {
   *prune(isMoved: IsMoved): Steps {
     yield* this.#deleteQueues(isMoved);
     const cache = this.#machine.service(CoherenceService) as CoherenceService;
-    cache.losses.forgetKeys(isMoved);
+    // A loss names only some of its keys, so it cannot be divided.
+    cache.losses.clear();
     yield* cache.arbiter.directory.keys.rewriteWithout(isMoved);
     for (const name of NAMED_TABLES) {
       const table = this.#tables.lookUp(name).store as RowStore & SortedIndex<unknown, unknown>;

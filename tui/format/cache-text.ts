@@ -28,5 +28,5 @@ export function describeLoad(key: string, load: LoadField): string {
 export function describeLoss({ count, keys }: LossSummary): string {
   const names = keys.map((key) => truncate(key, LOST_KEY_LENGTH_MAX)).join(', ');
   const more = count > keys.length ? ` and ${count - keys.length} more` : '';
-  return `${pluralize(count, 'key')} may have lost writes (${names}${more})`;
+  return `${pluralize(count, 'key')} may have lost writes${keys.length === 0 ? '' : ` (${names}${more})`}`;
 }

@@ -55,7 +55,7 @@ import {
   TRANSACTION_OPERATION,
   toLineRequest,
 } from './line-request.js';
-import { LossRecord } from './loss-record.js';
+import type { LossRecord } from './loss-record.js';
 import { holdOf, type LastWrites, type LineRow, NO_WRITERS, RECALL_LEVEL } from './rows.js';
 
 /** How many versions a key skips if its owning cache and backup replica are lost, as clients may have seen some. */
@@ -127,7 +127,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
     this.#limits = limits;
     this.#directory = new CoherenceDirectory(tables, values, limits);
     this.arbiter = new LineArbiter(this.#directory, limits, counts);
-    this.losses = new LossRecord(tables);
+    this.losses = this.#directory.losses;
     this.#keys = this.#directory.keys;
     this.#lines = this.#directory.lines;
     this.#queries = new CacheLineQueries(this.#directory);
@@ -140,6 +140,10 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
 
   onRestored(time: number): void {
     this.#directory.onRestored(time);
+  }
+
+  onRulesChanged(_: number, at: Position): void {
+    this.losses.scheduleExpiry(at);
   }
 
   #relinquishLine(session: number, item: ArgumentOf<'line.give'>[number], at: Position, effects: Effects): boolean {
@@ -380,6 +384,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
   }
 
   advance(at: Position, effects: Effects): void {
+    this.losses.expireNames(at);
     this.#directory.deferred.resume(at, (key) => this.arbiter.serveWaiters(key, at, effects));
     if (!this.#releases.isEmpty) this.#freeReleasedLines(at, effects);
     for (const [[owner, backup], from] of withinBudget(at, this.#recoveries.scan()))
@@ -399,7 +404,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
   }
 
   dateDeadline(): number {
-    return this.#keys.nextExpiry;
+    return Math.min(this.#keys.nextExpiry, this.losses.namesExpireAt);
   }
 
   noticesOf(session: number): CacheNotices {

@@ -12,6 +12,7 @@ import { KeyBindings } from './key-bindings.js';
 import { KeyStore, type KeyUpdate, type ValueStore } from './key-store.js';
 import type { CacheLineLimits } from './limits.js';
 import { LoadLeases } from './load-leases.js';
+import { LossRecord } from './loss-record.js';
 import { holdOf, LINE_ROW, type LineHold, type LineRow, RECALL_LEVEL, type WaitingRequest } from './rows.js';
 import { type KeyRequest, WaiterIndex } from './waiter-index.js';
 import { WatchTargets } from './watch-targets.js';
@@ -32,6 +33,7 @@ export class CoherenceDirectory {
   readonly targets: WatchTargets;
   readonly bindings: KeyBindings;
   readonly loads: LoadLeases;
+  readonly losses: LossRecord;
   /**
    * Owned keys whose record the backup replica has flushed -> that record's version. The backup replica may have
    * dropped the record since, and an older record from the owner can still arrive.
@@ -58,6 +60,7 @@ export class CoherenceDirectory {
     this.targets = new WatchTargets(tables, limits);
     this.bindings = new KeyBindings(tables);
     this.loads = new LoadLeases(tables, limits);
+    this.losses = new LossRecord(tables);
     this.keys = new KeyStore(tables, values);
     this.lines = tables.open('cache.lines', stringKey, LINE_ROW);
     this.backupFlushedVersions = tables.open('cache.saved', stringKey, { ...numberRow, since: 4 });
@@ -86,7 +89,10 @@ export class CoherenceDirectory {
   writeKey(key: string, update: KeyUpdate, deletion: 'deleted' | 'expired' = 'deleted'): void {
     this.keys.write(key, update);
     this.loads.end(key);
-    if (update.value === null) this.bindings.delete(key);
+    if (update.value === null) {
+      this.bindings.delete(key);
+      this.losses.forget(key);
+    }
     if (update.expires > 0 && this.bindings.has(key)) this.updateExpiry(key);
     this.targets.recordChange(key, update.value === null ? deletion : 'set');
   }

@@ -314,7 +314,10 @@ export class LineArbiter {
     if (change === 'conflict')
       return 'by' in write ? rejection('INVALID', describeFailedIncrement(key, current.value)) : this.conflictOf(key);
     // Deleting a missing key writes no version, but makes a value that is being loaded stale.
-    if (change === 'unchanged' && 'value' in write) this.directory.loads.end(key);
+    if (change === 'unchanged' && 'value' in write) {
+      this.directory.loads.end(key);
+      this.directory.losses.forget(key);
+    }
     if (change === 'unchanged') return result(encode(toWriteResult(write, current, 0)));
     if (entry === undefined && !this.hasRoomFor([[key, change.value]], at)) return TOO_MANY_KEYS;
     const { ephemeral_keys_max } = this.limits;

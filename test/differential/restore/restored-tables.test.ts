@@ -43,7 +43,8 @@ const LEFT_OUT: Readonly<Record<string, string>> = {
     transactions.deferred revocations.waits revocations.holds cache.lines cache.deferred cache.releases cache.targets
     cache.targets.discarded cache.changes cache.watches cache.watches.scans cache.loads cache.loads.waiters
     cache.loads.one_load_waiters cache.loads.failures cache.loads.unserved`,
-  'it recovers `memory` writes, which a backup flushes first': 'cache.saved cache.recoveries cache.losses',
+  'it recovers `memory` writes, which a backup flushes first': `cache.saved cache.recoveries cache.losses
+    cache.losses.expiry`,
   'it continues a deletion or a change of settings that the backup has caught halfway': `queues.states.discarded
     queues.logs.discarded queues.results.discarded queues.successors.discarded queues.flows.discarded
     queues.flows.sweeps queues.finished.trims queues.groups.throttles.sweeps queues.partitions.sweeps`,

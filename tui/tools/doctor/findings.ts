@@ -1,7 +1,7 @@
 /** Derives the problems of a machine or cluster, and their remedies, from collected facts. Pure. */
 
 import { memoryNeededFor } from '../../../protocol/config/memory-settings.js';
-import { LOSS_REMEDY, summarizeLatestLoss } from '../../../protocol/schema/cache-losses.js';
+import { LOSS_REMEDY, LOSS_REPORTED_MS, summarizeLatestLoss } from '../../../protocol/schema/cache-losses.js';
 import { type ChainExpiry, describeExpiring } from '../../../protocol/tls/chain.js';
 import { describeLoss } from '../../format/cache-text.js';
 import { formatAge, formatLatency, formatSize } from '../../format/format.js';
@@ -186,7 +186,9 @@ function checkCacheLosses({ members }: ClusterStatus): DoctorFinding[] {
   if (loss === undefined) return [];
   const time = `${new Date(loss.at).toISOString().slice(0, 19)}Z`;
   const what = `${describeLoss(loss)} at ${time}: both nodes that had their \`memory\` writes failed before a flush`;
-  return [warningFinding(what, LOSS_REMEDY)];
+  return [
+    warningFinding(what, `${LOSS_REMEDY}. This warning ends ${LOSS_REPORTED_MS / 3_600_000} hours after the loss`),
+  ];
 }
 
 function checkErasures({ members }: ClusterStatus): DoctorFinding[] {

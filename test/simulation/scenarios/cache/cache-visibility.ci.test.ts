@@ -127,5 +127,11 @@ describe('the reports about the cache', () => {
     await restartAll();
     expect(records()).to.eql(expected);
     for (const { cache_losses } of states()) expect(cache_losses?.[0]).to.include({ count: 5, since_start: false });
+    await run('del a');
+    await run('write b 2');
+    await run('del b --durability memory');
+    await run('cache flush');
+    await cluster.advance(1000);
+    for (const { cache_losses } of states()) expect(cache_losses?.[0]).to.deep.include({ count: 5, keys: ['c'] });
   });
 });

@@ -33,6 +33,7 @@ const UNUSED_TABLES_BY_REASON: Readonly<Record<string, readonly string[]>> = {
   ],
   'needs a node that stops or fails, or a full disk': [
     'cache.losses',
+    'cache.losses.expiry',
     'cache.recoveries',
     'cache.releases',
     'cache.saved',

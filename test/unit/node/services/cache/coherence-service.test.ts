@@ -1,11 +1,15 @@
 /** Tests the shard's side of the coherent cache: cache lines are granted, recalled, relinquished and recovered. */
 import { expect } from 'chai';
 import { encodeSweepEntry } from '../../../../../node/engine/log-entries.js';
+import { RULES_V9, RULES_V10 } from '../../../../../node/engine/rules.js';
 import { Tables } from '../../../../../node/engine/tables/tables.js';
+import { CoherenceService } from '../../../../../node/services/cache/coherence-service.js';
 import { ValueStore } from '../../../../../node/services/cache/key-store.js';
 import { CACHE_LINE_LIMITS } from '../../../../../node/services/cache/limits.js';
+import { createRowTransform } from '../../../../../node/startup/new-cluster.js';
 import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
 import { decode, encode } from '../../../../../protocol/encoding/codec.js';
+import { LOSS_REPORTED_MS } from '../../../../../protocol/schema/cache-losses.js';
 import type { ArgumentOf } from '../../../../../protocol/schema/operations.js';
 import {
   CACHE_SERVICE,
@@ -154,6 +158,70 @@ describe('cache lines in a shard', () => {
     sweep(N2);
     expect(value()).to.equal('flushed');
     expect(find()?.[0]).to.equal(1 + 2 ** 32);
+  });
+
+  describe('the record of a loss', () => {
+    const latestLoss = () => shard.machine.service(CoherenceService)?.losses.latest;
+
+    function own(version: number): void {
+      shard.version = version;
+      take(N1, 'X', N2);
+      give(N1, shard.index, 'E', recordOf('flushed', 1), N2);
+    }
+
+    function lose(version: number): void {
+      own(version);
+      sweep(N1, N2);
+      sweep(N2);
+    }
+
+    it('loses the name of a deleted key, and keeps the count', () => {
+      lose(RULES_V10);
+      write('again');
+      expect(latestLoss()).to.deep.include({ count: 1, keys: ['city'] });
+      write(null);
+      expect(latestLoss()).to.deep.include({ count: 1, keys: [] });
+    });
+
+    it('keeps its names under entry version 9', () => {
+      lose(RULES_V9);
+      write(null);
+      shard.advance(LOSS_REPORTED_MS);
+      expect(latestLoss()?.keys).to.eql(['city']);
+    });
+
+    for (const version of [RULES_V9, RULES_V10])
+      it(`loses its names after 24 hours under entry version 10, if written under version ${version}`, () => {
+        lose(version);
+        shard.version = RULES_V10;
+        shard.advance(0);
+        shard.advance(LOSS_REPORTED_MS - 1);
+        expect(latestLoss()?.keys).to.eql(['city']);
+        shard.advance(1);
+        expect(latestLoss()?.keys).to.eql([]);
+      });
+
+    it('is absent after a restore, also if a cache owned a key during the backup', () => {
+      const [before, after] = [new Tables(), new Tables()];
+      shard = new TestReplica(createShardMachine('s0', before));
+      lose(RULES_V10);
+      take(N3, 'X', 5);
+      const { index } = shard;
+      shard = Object.assign(new TestReplica(createShardMachine('s0', after)), { index, version: RULES_V10 });
+      const transform = createRowTransform(
+        { cluster: 'c', node: 'm', address: '', incarnation: '', lowestToken: 1 },
+        1,
+      );
+      for (const row of before.rows()) {
+        const restored = transform(...row);
+        if (restored !== null) shard.machine.loadRow(...restored);
+      }
+      shard.machine.onRestored(0);
+      sweep(N3, 5);
+      sweep(5);
+      expect([latestLoss(), value()]).to.eql([undefined, 'flushed']);
+      expect(find()?.[0]).to.be.above(2 ** 40);
+    });
   });
 
   it('frees a cache line immediately if the failed owner had no backup replica', () => {
