@@ -25,9 +25,11 @@ const DIRTY_BYTES_MAX = 4 << 20;
 export function checkShardCount(oldCount: number, newCount: number): void {
   if (newCount % oldCount === 0) return;
   const choices = Array.from({ length: Math.floor(LIMITS.shards_max / oldCount) }, (_, i) => (i + 1) * oldCount);
+  const reason =
+    newCount < oldCount ? 'because the number of shards cannot be reduced' : `which is not a multiple of ${oldCount}`;
   throw new ConcordError(
     'BAD_CONFIG',
-    `cannot restore a backup of ${oldCount} shards into ${newCount}, which is not a multiple of ${oldCount}. Nothing was restored: omit \`shards\`, or set it to one of ${choices.join(', ')}`,
+    `cannot restore a backup of ${oldCount} shards into ${newCount}, ${reason}. Nothing was restored: omit \`shards\`, or set it to one of ${choices.join(', ')}`,
   );
 }
 
@@ -81,7 +83,7 @@ export class ShardSplitter {
     const metadata = { ...this.#metadataOf(parent), space: this.#checkpoints.size + 1 };
     this.#checkpoints.set(group, metadata);
     const packer = new RowPacker(DIRTY_BYTES_MAX);
-    for (let after: Buffer | null = Buffer.alloc(0); after !== null; ) {
+    for (let after: Buffer | null = Buffer.alloc(0); after !== null;) {
       // An open reader would keep the state store from reusing its free pages.
       const rows = rowsAfter(this.#store, this.#metadataOf(parent).space, after);
       after = null;

@@ -55,6 +55,11 @@ describe('moving to more shards', function () {
     expect(jobs.map((job) => job?.body)).to.deep.equal(NUMBERS);
   });
 
+  it('refuses fewer shards', async () => {
+    planNode('--shards', '1');
+    expect((await node.startExpectingExit()).stderr).to.include('the number of shards cannot be reduced');
+  });
+
   it("refuses a number that is no multiple, and keeps the backup's number without the setting", async () => {
     planNode('--shards', '3');
     const { code, stderr } = await node.startExpectingExit();
