@@ -60,6 +60,12 @@ describe('the command compact', () => {
     expect(await operator.queue('load').size()).to.equal(count);
   });
 
+  it('names the typed command if a user lacks the permission to flush the caches', async () => {
+    const secret = await tlsCluster.createUser('app', 'write all');
+    expect((await runAs(secret, 'compact', '--purge', '--yes')).output).to.include('FORBIDDEN: compact: user app');
+    expect((await runAs(secret, 'backup', '-')).output).to.include('FORBIDDEN: backup: user app');
+  });
+
   it('needs the permission operate, and is audited', async () => {
     const { code, output } = await runAs(await tlsCluster.createUser('bob', 'write all'), 'compact', 'n1', '--json');
     expect([code === 0, JSON.parse(output).error.code]).to.deep.equal([false, 'FORBIDDEN']);

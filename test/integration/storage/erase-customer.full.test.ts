@@ -126,5 +126,6 @@ describe('erasing a customer', function () {
     const { code, output } = await run('compact', '--purge', '--yes', '--timeout', '3s');
     expect(code).to.equal(1);
     expect(output).to.match(/^n1: .*quarantined .*log\.damaged-1.*\nn2: [^:]*\nn3: failed: the node cannot be reached/);
+    expect(output).to.include('the erasure is incomplete: deleted data can remain on n1 and n3');
   });
 });

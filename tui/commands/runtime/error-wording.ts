@@ -1,4 +1,4 @@
-/** Relates the library options in an INVALID error to the flags of the command that the user typed. */
+/** Relates the library options and requests in an error to the command that the user typed. */
 import { cliNameOf } from '../../../protocol/schema/services/queues/queue-settings.js';
 import { getCommandDefinition, type ParsedCommand } from '../parser/command-lookup.js';
 import type { ReplyError } from './reply.js';
@@ -8,6 +8,8 @@ const SUBJECT = /^`([a-z]+(?:_[a-z]+)+)`/;
 
 /** Replaces only the option with which the message begins. The rest can quote users' text, so the hint explains it. */
 export function rewordError(error: ReplyError, { word, line }: ParsedCommand): ReplyError {
+  // `backup` and `compact --purge` begin with the admin request `cache`.
+  if (error.code === 'FORBIDDEN') return { ...error, message: error.message.replace(/^cache(?=: user )/, word) };
   if (error.code !== 'INVALID') return error;
   const flagOf = (name: string) => {
     const flagName = cliNameOf(name.replace(/_at$/, ''));

@@ -4,7 +4,7 @@ import type { CompactionState } from '../../../../protocol/schema/compaction.js'
 import { type CommandCall, requireNode } from '../../../connection/command-call.js';
 import { formatSize } from '../../../format/format.js';
 import { DEFAULT_PLACE, markRemedy } from '../../../syntax/advice.js';
-import { compareNames } from '../../../syntax/names.js';
+import { compareNames, formatList } from '../../../syntax/names.js';
 import { defineCommand } from '../define-command.js';
 import { isNodeUnreachable } from '../files/file-repair.js';
 
@@ -49,7 +49,10 @@ export const COMPACT_COMMANDS = {
       const nodes = named === undefined ? members.map(({ id }) => id).sort(compareNames) : [named];
       if (flags.purge) await Promise.all(members.map(({ id }) => releaseDeletedKeys(id, call)));
       const result = await compactInTurn(nodes, flags.purge === true, call).finally(() => call.updateMeter(''));
-      return { result, ...(result.some(({ error }) => error !== null) ? { unwell: true } : {}) };
+      const failed = result.filter(({ error }) => error !== null).map((row) => row.node);
+      if (failed.length === 0) return { result };
+      const note = `the erasure is incomplete: deleted data can remain on ${formatList(failed)} until this command succeeds`;
+      return { result, unwell: true, ...(flags.purge && { notes: [note] }) };
     },
     screenResult: (rows) => ({ text: formatCompactions(rows) }),
   }),

@@ -10,7 +10,7 @@ import { ConcordError } from '../../../../protocol/errors.js';
 import { runWithReceipt } from '../../../connection/command-call.js';
 import { formatDuration, pluralize } from '../../../format/format.js';
 import { AdviceError, advice, suggest } from '../../../syntax/advice.js';
-import { escapeHidden, formatValue } from '../../../syntax/format-value.js';
+import { escapeHidden, formatName, formatValue } from '../../../syntax/format-value.js';
 import { defineCommand } from '../define-command.js';
 import { omitUsualColumns } from '../screen-columns.js';
 import { isBullMQ, openQueue, readListedJobs } from './bullmq-queues.js';
@@ -124,7 +124,13 @@ export const JOB_COMMANDS = {
           return { queue, id, count: await handle[action === 'retry' ? 'retryFlow' : 'cancelFlow'](id, options) };
         const changeOptions = { ...options, ...(flags.completed && { completed: true }) };
         if (action !== undefined)
-          return { queue, id, state: await changeJob(handle, id, action, delay ?? 0, changeOptions) };
+          return {
+            queue,
+            id,
+            state: await changeJob(handle, id, action, delay ?? 0, changeOptions).catch((error) =>
+              rethrowWithFlag(error, queue),
+            ),
+          };
         // The screen would show only the start of a chunked value.
         const job = await handle.readJob(id, options, call.view.display ? [] : ['body', 'result']);
         if (job?.attributes['body_bytes'] ?? job?.attributes['result_bytes']) noteOmitted(call);
@@ -226,6 +232,15 @@ async function changeJob(
   if (action === 'cancel' || action === 'remove') return await queue.cancel(id, options);
   await queue.reschedule(id, { ...options, delay_ms });
   return delay_ms === 0 ? 'ready' : 'delayed';
+}
+
+/** The shard's error for a completed job names the library's option. */
+function rethrowWithFlag(error: unknown, queue: string): never {
+  if (!(error instanceof ConcordError) || !error.message.endsWith('the option `completed`')) throw error;
+  throw new AdviceError(error.code, error.message.replace(/`completed`$/, '--completed'), {
+    details: error.details,
+    hint: advice`Run ${suggest(`completed ${formatName(queue)}`)} to list the completed jobs.`,
+  });
 }
 
 export function toJobRow(queue: string, job: JobInfo) {

@@ -103,6 +103,17 @@ describe('job commands', () => {
       );
   });
 
+  it('names --completed if the job to cancel has completed', async () => {
+    const message = 'cannot cancel job 1 of queue q: it has completed; to remove it anyway, set the option `completed`';
+    const { error } = await run('job q 1 cancel --yes', {
+      'queue.discard': () => {
+        throw new ConcordError('NOT_FOUND', message);
+      },
+    });
+    expect(error?.message).to.match(/set the option --completed$/);
+    expect(error?.hint).to.contain('`completed q`');
+  });
+
   it('sends the job options of `ack --produce`, and notes a duplicate', async () => {
     const cluster = new FakeCluster({ 'queue.commit': [[0], [[4, 'duplicate']]] });
     const { notes } = await runLine(
