@@ -12,10 +12,11 @@ import { cp, readdir, readFile } from 'node:fs/promises';
 import { dirname, join, relative, resolve } from 'node:path';
 import { writeNoticesAndSbom } from './notices.mjs';
 
+const LOAD_GENERATOR = 'tui/tools/bench/load/load-main.ts';
 const PROGRAMS = [
   'tui/main.ts',
   'tui/supervisor/supervisor-main.ts',
-  'tui/tools/bench/load/load-main.ts',
+  LOAD_GENERATOR,
   'tui/tools/with-lock/watchdog-main.ts',
   'node/storage/store-worker.ts',
   'node/storage/store-probe.ts',
@@ -70,16 +71,16 @@ const STRICT_DRAWILLE = {
   },
 };
 
-/** Makes test clusters import the library's modules, so that a process has one copy of them. */
-const SHARED_LIBRARY = {
+/** Makes a program import the library's modules, so that neither a process nor the package has a second copy. */
+const sharedLibrary = (program) => ({
   name: 'shared library',
   setup({ onResolve }) {
     onResolve({ filter: /^(\.\.\/)+protocol\// }, ({ path, resolveDir }) => ({
-      path: relative(dirname(TESTING), join(resolveDir, path)),
+      path: relative(dirname(program), join(resolveDir, path)),
       external: true,
     }));
   },
-};
+});
 
 const THREAD_SOURCE = 'protocol/client/keepalive/thread-source';
 
@@ -129,7 +130,12 @@ export async function bundleProgram(program) {
     chunkNames: '[name]-[hash].chunk',
     format: 'esm',
     banner: { js: `${await readShellLine(program)}${REQUIRE}` },
-    plugins: [GENERATED_TEXT, moduleUrls(program, 'import.meta'), WITHOUT_UNUSED, STRICT_DRAWILLE],
+    plugins: [
+      program === LOAD_GENERATOR ? sharedLibrary(program) : GENERATED_TEXT,
+      moduleUrls(program, 'import.meta'),
+      WITHOUT_UNUSED,
+      STRICT_DRAWILLE,
+    ],
   });
 }
 
@@ -154,7 +160,7 @@ async function bundleTesting() {
     minifyWhitespace: false,
     minifySyntax: false,
     lineLimit: 0,
-    plugins: [SHARED_LIBRARY, moduleUrls(TESTING, 'import.meta')],
+    plugins: [sharedLibrary(TESTING), moduleUrls(TESTING, 'import.meta')],
   });
 }
 
