@@ -245,7 +245,7 @@ export function encodeRevokeEntries(revocations: readonly Revocation[]): Buffer[
   const entries: unknown[][] = [];
   let capacity = 0;
   for (const { rights, sessions } of revocations)
-    for (let from = 0; from < sessions.length; ) {
+    for (let from = 0; from < sessions.length;) {
       if (capacity === 0 || entries.at(-1)?.length === REVOCATIONS_MAX) {
         entries.push([]);
         capacity = ENTRY_SESSIONS_MAX;

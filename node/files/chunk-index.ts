@@ -79,7 +79,7 @@ export class ChunkIndex {
   piecesOf(chunk: ChunkHash): ChunkPiece[] {
     const pieces: ChunkPiece[] = [];
     let end = Number.POSITIVE_INFINITY;
-    for (let next: ChunkHash | undefined = chunk; next !== undefined; ) {
+    for (let next: ChunkHash | undefined = chunk; next !== undefined;) {
       const location: ChunkLocation | undefined = this.#locations.get(next);
       if (location === undefined) return [];
       const from = location.prefix?.parentBytes ?? 0;

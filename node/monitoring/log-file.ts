@@ -87,7 +87,7 @@ export class LogFile {
     } catch {
       // If the path cannot be reopened, write to the log file that is already open.
     }
-    for (let offset = 0, retries = 0; this.#fd !== null && offset < bytes.length; )
+    for (let offset = 0, retries = 0; this.#fd !== null && offset < bytes.length;)
       try {
         offset += fs.writeSync(this.#fd, bytes, offset);
       } catch (error) {
@@ -114,7 +114,7 @@ export class LogFile {
       await this.#rotateIfFull(this.#rotation).catch(() => {});
     }
     // A pipe accepts 64 KiB at a time, so keep writing for as long as the reader keeps up.
-    for (let isPartial = true; isPartial; ) isPartial = await this.#append();
+    for (let isPartial = true; isPartial;) isPartial = await this.#append();
     this.#isWriting = false;
     if (this.#buffered.length > 0) this.#scheduleWrite();
   }

@@ -113,13 +113,7 @@ export interface ReadIndexReply {
 }
 
 export type GroupMessage =
-  | VoteRequest
-  | VoteReply
-  | AppendRequest
-  | AppendReply
-  | TimeoutNow
-  | ReadIndex
-  | ReadIndexReply;
+  VoteRequest | VoteReply | AppendRequest | AppendReply | TimeoutNow | ReadIndex | ReadIndexReply;
 
 /** One heartbeat for all Raft groups that the sender leads. Each row is [group, term, commit, cluster time]. */
 export interface Heartbeat {

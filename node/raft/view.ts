@@ -58,7 +58,7 @@ export interface HistoryView extends RaftHistoryView {
 export function historyViewOf({ history, vote, log }: RaftState): HistoryView {
   const terms: LogStart[] = [];
   const oldest = Math.max(1, log.start.index);
-  for (let last = log.last; last >= oldest && terms.length < HISTORY_TERMS_MAX; ) {
+  for (let last = log.last; last >= oldest && terms.length < HISTORY_TERMS_MAX;) {
     const term = log.termAt(last) ?? 0;
     let index = oldest;
     while (index < last) {

@@ -109,7 +109,7 @@ export class BackupSource {
 /** `start` is the offset of the first byte, or null for a pipe. */
 async function* readFileBuffers(handle: FileHandle, start: number | null): AsyncGenerator<Buffer, void, undefined> {
   const buffer = Buffer.allocUnsafeSlow(READ_BUFFER_BYTES);
-  for (let position = start; ; ) {
+  for (let position = start; ;) {
     const { bytesRead } = await handle.read(buffer, 0, READ_BUFFER_BYTES, position);
     if (bytesRead === 0) return;
     if (position !== null) position += bytesRead;

@@ -408,7 +408,7 @@ function readMetadata(db: Lmdb, path: string): Map<string, Buffer> {
 
 function listKeySpaces(db: Lmdb): number[] {
   const spaces: number[] = [];
-  for (let start = ROW_RANGE.start; ; ) {
+  for (let start = ROW_RANGE.start; ;) {
     const [first] = db.getKeys({ ...ROW_RANGE, start, limit: 1 });
     if (first === undefined) return spaces;
     spaces.push(spaceOfRowKey(first));

@@ -36,7 +36,7 @@ export function nextCronTime(expression: string, timezone: string, wall_ms: numb
 function findNextRun(pattern: CronPattern, zone: TimeZone, start: number): number | null {
   // Start a second early, to find a UTC offset change that happens exactly at `start`.
   let offset = zone.offsetAt(start - SECOND_MS);
-  for (let from = start; ; ) {
+  for (let from = start; ;) {
     const local = findLocalTime(pattern, from + offset);
     const run = local - offset;
     const horizon = Math.min(run, from + DAY_MS);

@@ -20,7 +20,7 @@ const CONNECTIONS_MIN = FLOOD_PHASES * 320;
 /** Measures the latencies of sequential commands for one phase, in ms. */
 async function measureLatencies(client: Cluster): Promise<number[]> {
   const samples: number[] = [];
-  for (const end = performance.now() + PHASE_MS; performance.now() < end || samples.length < PHASE_SAMPLES_MIN; ) {
+  for (const end = performance.now() + PHASE_MS; performance.now() < end || samples.length < PHASE_SAMPLES_MIN;) {
     const { ms } = await client.command('queue.enqueue', [Buffer.from('x')]);
     samples.push(ms);
   }

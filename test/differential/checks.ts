@@ -118,7 +118,7 @@ export function checkReadsEqual(name: string, replayed: Outcome, rebuilt: Outcom
 export function listAllJobs(read: (argument: Buffer) => Outcome, argument: Buffer): unknown[] {
   const jobs: unknown[] = [];
   const fieldsOf = (bytes: Buffer) => Object.fromEntries(decode(bytes) as [string, unknown][]);
-  for (let selection = fieldsOf(argument); ; ) {
+  for (let selection = fieldsOf(argument); ;) {
     const outcome = read(encode(Object.entries(selection)));
     if (outcome.form !== 'result') return [...jobs, outcome];
     const { jobs: page, ...position } = fieldsOf(outcome.bytes);

@@ -110,7 +110,7 @@ export class ReplicaPair {
     const readerOf = (machine: GroupMachine) => (argument: Buffer) => {
       let outcome = machine.read(operation.number, argument, name, this.time);
       // A read can wait for a log entry, which does not come here, until its time limit.
-      for (let time = this.time; outcome.form === 'rejection' && outcome.code === 'RETRY' && outcome.resume; ) {
+      for (let time = this.time; outcome.form === 'rejection' && outcome.code === 'RETRY' && outcome.resume;) {
         time += 1000;
         outcome = machine.read(operation.number, argument, name, time, 0, 0, outcome.resume);
       }

@@ -144,7 +144,7 @@ export class TestReplica {
       group === COORDINATION_GROUP
         ? createCoordinationMachine(tables, this.#limits, this.#counts).machine
         : createShardMachine(group, tables, this.#limits, messages, values, this.#counts);
-    for (let after: Buffer | undefined = Buffer.alloc(0); after !== undefined; ) {
+    for (let after: Buffer | undefined = Buffer.alloc(0); after !== undefined;) {
       const rows = store.rowsAfter(group, after);
       after = undefined;
       for (const { key, value } of rows) {

@@ -27,7 +27,7 @@ export async function findCatchingSeed(
   workload: WorkloadName,
   candidates: readonly number[],
 ): Promise<{ readonly detector: DetectingSeed; readonly reason: string } | undefined> {
-  for (let remaining = candidates; remaining.length > 0; ) {
+  for (let remaining = candidates; remaining.length > 0;) {
     const { verdict, passedCount } = await runSeeds(workload, remaining, edits);
     const seed = remaining[passedCount];
     if (verdict.kind === 'failed' && seed !== undefined)

@@ -177,7 +177,7 @@ class CacheFaultRound {
 /** Finds a node whose cache has the given role for a key. */
 async function findNodeWithRole(control: Cluster, key: string, role: CacheFault['role']): Promise<string> {
   const nodes = control.members.map(({ id }) => id);
-  for (const end = performance.now() + RECOVERY_TIMEOUT_MS; performance.now() < end; ) {
+  for (const end = performance.now() + RECOVERY_TIMEOUT_MS; performance.now() < end;) {
     const lines = await Promise.all(
       nodes.map(async (node) => {
         // The request can fail if the connection was just re-established.

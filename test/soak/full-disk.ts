@@ -113,7 +113,7 @@ async function fillAndDrain(
 /** Returns the number of accepted jobs. A first refusal can be temporary. */
 async function fill(queue: Pick<Queue, 'addBulk'>, bytes: number): Promise<number> {
   let total = 0;
-  for (let refusals = 0; refusals < 3; ) {
+  for (let refusals = 0; refusals < 3;) {
     const count = await addBulk(queue, bytes);
     total += count;
     if (count === 0) refusals++;

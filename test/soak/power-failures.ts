@@ -77,7 +77,7 @@ export async function runPowerFailures(
   ]);
   const load = new CheckedQueueLoad(producer, consumer, new MessageBodies(MESSAGE_BYTES_MIN, MESSAGE_BYTES_MAX));
   const errors: string[] = [];
-  for (let done = 0; done < cuts && errors.length === 0; ) {
+  for (let done = 0; done < cuts && errors.length === 0;) {
     load.targetLength = random.below(QUEUE_LENGTH_MAX);
     await sleep(random.between(50, interval_ms_max));
     const victims = pickVictims(random, [...cluster.nodes.keys()], control.leaderOf('s0'));

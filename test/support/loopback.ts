@@ -27,6 +27,6 @@ export class Loopback implements Env {
 
   /** Runs all events that are due within `ms`. */
   advance(ms: number): void {
-    for (const end = this.#time.now() + ms; this.#time.step(end); );
+    for (const end = this.#time.now() + ms; this.#time.step(end););
   }
 }

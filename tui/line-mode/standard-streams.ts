@@ -72,7 +72,7 @@ function withCompleteWrites(stream: NodeJS.WriteStream): Writable {
     decodeStrings: true,
     write(chunk: Buffer, _encoding, done) {
       try {
-        for (let offset = 0; offset < chunk.length; ) offset += writeSync(fd, chunk, offset);
+        for (let offset = 0; offset < chunk.length;) offset += writeSync(fd, chunk, offset);
         done();
       } catch (error) {
         done(error as Error);

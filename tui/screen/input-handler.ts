@@ -80,7 +80,7 @@ export class InputHandler {
     const { question, help, browser } = this.#state;
     this.#wasQuestionShown = question !== null && !help && !browser.isOpen;
     const burst = new KeyBurst(events);
-    for (let at = 0; at < events.length; ) {
+    for (let at = 0; at < events.length;) {
       const hadQuestion = this.#state.question !== null;
       const next = this.#onPastedKeys(burst, at);
       if (next === null) this.#onKey(events[at] as KeyEvent);

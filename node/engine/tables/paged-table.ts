@@ -156,7 +156,7 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
 
   *scan(from?: K, to?: K): IterableIterator<[K, V]> {
     let last: K | undefined;
-    for (let isDone = false; !isDone; ) {
+    for (let isDone = false; !isDone;) {
       isDone = true;
       const changes = this.#changeCount;
       for (const row of this.#scanMerged(last ?? from ?? this.#lowerBound, to)) {

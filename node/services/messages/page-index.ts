@@ -18,10 +18,7 @@ export const EXPIRY_COLUMN = 2;
 export const ID_OFFSET_MAX = 0xffffffff;
 
 type IndexColumn =
-  | typeof ID_OFFSET_COLUMN
-  | typeof BODY_LENGTH_COLUMN
-  | typeof BODY_OFFSET_COLUMN
-  | typeof STATE_BITS_COLUMN;
+  typeof ID_OFFSET_COLUMN | typeof BODY_LENGTH_COLUMN | typeof BODY_OFFSET_COLUMN | typeof STATE_BITS_COLUMN;
 
 type TimeColumn = typeof DUE_TIME_COLUMN | typeof HOLDER_COLUMN | typeof EXPIRY_COLUMN;
 

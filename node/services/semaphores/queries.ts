@@ -78,7 +78,7 @@ export class SemaphoreQueries {
 
   /** Merges the names that have a stored limit with those that have a holder. */
   *#namesFrom(from: string): IterableIterator<[string, null]> {
-    for (let next = from; ; ) {
+    for (let next = from; ;) {
       const [[stored] = []] = this.#tables.storedLimits.scan(next);
       const [[[held] = []] = []] = this.#tables.permitsByHolder.scan([next, 0, 0]);
       const [name] = [stored ?? [], held ?? []].flat().sort(compareStrings);

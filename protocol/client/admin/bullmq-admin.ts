@@ -258,7 +258,7 @@ export class BullMQAdmin {
   }
 
   async #manage(action: ArgumentOf<'bullmq.manage'>[0], fields: ValuesByName<ManageField>, options: CallOptions) {
-    for (let cursor: number[] = []; ; ) {
+    for (let cursor: number[] = []; ;) {
       const page: ResultOf<'bullmq.manage'> = await this.#command(
         'bullmq.manage',
         [action, toPairs<ManageField>({ ...fields, cursor })],

@@ -51,7 +51,7 @@ export async function* listKeys(
     return connection.readAt({ group, name: '' }, 'line.keys', argument, options, responseValue<KeyPage>);
   }
   async function* listShardKeys(group: string): AsyncGenerator<string, void, undefined> {
-    for (let cursor = after; ; ) {
+    for (let cursor = after; ;) {
       const page = (await skipIfUnavailable(group, readPage(group, cursor))) ?? [];
       const lastRow = page.at(-1);
       if (lastRow === undefined) return;

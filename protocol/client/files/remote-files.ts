@@ -213,7 +213,7 @@ export class RemoteFiles implements Files, ClientService {
       throwInvalid(`the path prefix must be a string, got ${describeValue(prefix)}: pass '' to list all files`);
     const { removed, ...options } = checkOptions(readOptions());
     const pageSize = limits.files_per_list_max.value;
-    for (let after = options.after ?? ''; ; ) {
+    for (let after = options.after ?? ''; ;) {
       const rows = await this.#connection.compatibility.call(
         COORDINATION_DESTINATION,
         'file.scan',

@@ -17,7 +17,7 @@ export async function readLock(
   let { receipt, value } = await readLockPage(read, [lock]);
   if (value === null) return { receipt, value };
   const { holders, queue } = value;
-  for (let page = value; holders.length < page.holderCount || queue.length < page.waiterCount; ) {
+  for (let page = value; holders.length < page.holderCount || queue.length < page.waiterCount;) {
     const next = await readLockPage(read, [lock, holders.length, queue.length]);
     if (next.value === null) break;
     page = next.value;

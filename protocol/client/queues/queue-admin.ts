@@ -129,7 +129,7 @@ export class RemoteQueueAdmin<Job> extends RemoteJobAdmin<Job> implements QueueA
     const older_than_ms = checkDuration('older_than_ms', rawAge);
     if (state !== 'completed' && older_than_ms === 0)
       return await removeInPages((cursor) => this.#request('queue.clear', [state ?? '', cursor], options));
-    for (let total = 0, cursor: number[] | undefined; ; ) {
+    for (let total = 0, cursor: number[] | undefined; ;) {
       const argument = toPairs<ArgumentOf<'queue.clean'>[number]>({ state, older_than_ms, cursor });
       const page = fromPairs(
         await this.#request('queue.clean', argument, options).catch((error) => rethrowWithCount(error, total)),
@@ -241,7 +241,7 @@ export function rethrowWithCount(error: unknown, count: number): never {
 
 /** Follows the cursor of a bulk removal, and returns the number of removed jobs. */
 async function removeInPages(removePage: (cursor: number) => Promise<ResultOf<'queue.clear'>>): Promise<number> {
-  for (let count = 0, cursor = 0; ; ) {
+  for (let count = 0, cursor = 0; ;) {
     const [removed, next] = await removePage(cursor).catch((error) => rethrowWithCount(error, count));
     count += removed;
     if (next === 0) return count;

@@ -58,7 +58,7 @@ export class QueueInspector {
     const n = limit ?? UNLIMITED_LISTING_JOBS_MAX + 1;
     let bytes = 0;
     const remaining = this.#compatibility.startOwnDeadline(options);
-    for (let position = {}; ; ) {
+    for (let position = {}; ;) {
       const argument = toPairs<ArgumentOf<'queue.jobs'>[number]>({ ...selection, ...position, most: n - rows.length });
       const {
         jobs = [],

@@ -83,7 +83,7 @@ export class Comparison {
     this.#onProgress(`Warming up: ${load.title}`);
     const { seconds, warmUpJobs } = this.#options;
     for (const system of this.#systemsFor(load))
-      for (let jobs = 0; jobs < warmUpJobs; )
+      for (let jobs = 0; jobs < warmUpJobs;)
         jobs += seconds * (await this.#measure(load, system, { duration_ms: seconds * 1000, seed: 0 }));
   }
 

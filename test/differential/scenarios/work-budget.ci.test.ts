@@ -104,7 +104,7 @@ class Shard {
   }
 
   empty(): void {
-    for (let [, next] = this.run('queue.empty', [0]); next !== 0; ) [, next] = this.run('queue.empty', [next]);
+    for (let [, next] = this.run('queue.empty', [0]); next !== 0;) [, next] = this.run('queue.empty', [next]);
   }
 
   clean(state: 'dead' | 'completed', older_than_ms = 0, cursor?: number[]): void {
@@ -163,7 +163,7 @@ describe('the work budget of queues', () => {
   it('divides the purge of a client of release 0.2.0', () => {
     const shard = new Shard().add();
     shard.expectDivided(() => {
-      for (let left = JOBS; left > 0; ) [, left] = shard.run('queue.purge', ['']);
+      for (let left = JOBS; left > 0;) [, left] = shard.run('queue.purge', ['']);
     }, 2.5 * BUDGET);
     expect(shard.counts).to.include({ ready: 0 });
   });
@@ -178,7 +178,7 @@ describe('the work budget of queues', () => {
 
   it('keeps the parents that a purge of ready jobs releases', () => {
     const shard = new Shard().add(flowsOf(3, 'ignore'));
-    for (let [, next] = shard.run('queue.clear', ['ready', 0]); next !== 0; )
+    for (let [, next] = shard.run('queue.clear', ['ready', 0]); next !== 0;)
       [, next] = shard.run('queue.clear', ['ready', next]);
     expect(shard.counts).to.include({ ready: JOBS / 3, blocked: 0 });
   });

@@ -92,7 +92,7 @@ describe('backup and restore', function () {
       expect(lock.token).to.be.greaterThan(heldLock.token + 2 ** 39);
       await restoredClient.queue('jobs').enqueue('fenced', { fence: lock.fence });
       const restoredBodies: number[] = [];
-      for (let next = await restoredClient.queue<number>('busy').dequeue(); next !== undefined; ) {
+      for (let next = await restoredClient.queue<number>('busy').dequeue(); next !== undefined;) {
         restoredBodies.push(next.body);
         next = await restoredClient.queue<number>('busy').dequeue({ wait_ms: 0 });
       }

@@ -36,7 +36,7 @@ describe('administration through the HTTP gateway', function () {
 
   async function readPages(path: string, field: string, afterPage = async (_page: { id: number }[]) => {}) {
     const pages = [];
-    for (let after: string | null = ''; after !== null; ) {
+    for (let after: string | null = ''; after !== null;) {
       const page = await send(`GET ${path}&after=${encodeURIComponent(after)}`);
       pages.push(page[field]);
       await afterPage(page[field]);

@@ -39,7 +39,7 @@ export const runBurst: Load = async ({ random, apps: [{ queue }] }) => {
   };
 
   const calls: [string, () => Promise<unknown>][] = [];
-  for (const count = 2000 + random.below(1000); calls.length < count; ) {
+  for (const count = 2000 + random.below(1000); calls.length < count;) {
     const groups = random.pick([[JOB_CHANGES], [JOB_CHANGES, changes], [changes], [JOB_READS], [JOB_READS, reads]]);
     // Long runs of one kind fill the backend's limit of calls in flight, and short ones alternate reads and changes.
     for (let left = random.chance(0.005) ? 600 : 1 + random.below(12); left > 0; left--) {

@@ -67,7 +67,7 @@ export class AppendChecker {
   /** Returns the end offset of each piece in the file, and checks it against the response of the append. */
   #findPieceEnds(content: Buffer): Map<AppendedPiece, number> {
     const ends = new Map<AppendedPiece, number>();
-    for (let at = 0; at < content.length; ) {
+    for (let at = 0; at < content.length;) {
       const piece = this.#appendedPieces[Number.parseInt(content.toString('latin1', at, at + 10), 10)];
       if (piece === undefined || !content.subarray(at, at + piece.text.length).equals(Buffer.from(piece.text)))
         throw new InvariantViolation(`the file contains data at offset ${at} that no client appended`);

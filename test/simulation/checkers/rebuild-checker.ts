@@ -85,7 +85,7 @@ export class RebuildChecker {
   }
 
   #storeSlice(slice: Buffer): void {
-    for (let at = 0; at < slice.length; ) {
+    for (let at = 0; at < slice.length;) {
       const start = at + 8;
       const end = start + slice.readUInt32BE(at);
       const length = slice.readUInt32BE(at + 4);

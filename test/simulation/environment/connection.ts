@@ -320,7 +320,7 @@ class SimulatedSocket implements Socket {
   #splitFrames(data: Buffer): Buffer[] {
     const { tap } = this.#network;
     const frames: Buffer[] = [];
-    for (let at = 0; at < data.length; ) {
+    for (let at = 0; at < data.length;) {
       const end = at + LENGTH_PREFIX_BYTES + data.readUInt32BE(at);
       tap?.(this.process?.name ?? '', this.peer?.process?.name ?? '', data.subarray(at + LENGTH_PREFIX_BYTES, end));
       frames.push(data.subarray(at, end));

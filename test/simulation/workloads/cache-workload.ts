@@ -380,7 +380,7 @@ export class CacheWorkload implements ClientWorkload {
   /** Waits until no key has waiting requests or an orphaned cache line. @throws InvariantViolation */
   async #waitUntilUnblocked(client: Cluster, timeout_ms: number): Promise<void> {
     const { time } = this.#cluster;
-    for (const end = time.now() + timeout_ms; ; ) {
+    for (const end = time.now() + timeout_ms; ;) {
       const stuck = await this.#findBlockedKeys(client, timeout_ms);
       if (stuck.length === 0) return;
       if (time.now() > end)

@@ -94,7 +94,7 @@ export class QueueWorkload implements ClientWorkload {
   async drain(client: Cluster, timeout_ms: number): Promise<void> {
     // Unconfirmed deliveries of dead clients return to their queues when the sessions expire.
     const { time } = this.#cluster;
-    for (const end = time.now() + SESSION_EXPIRY_MS_MAX; this.#unconfirmedCount > 0; ) {
+    for (const end = time.now() + SESSION_EXPIRY_MS_MAX; this.#unconfirmedCount > 0;) {
       if (time.now() > end)
         throw new InvariantViolation(
           `${this.#unconfirmedCount} deliveries are still unconfirmed although no client has them`,
@@ -103,7 +103,7 @@ export class QueueWorkload implements ClientWorkload {
     }
     for (const queue of this.#config.queues) {
       const request: QueueCall = { ...CALL_DEFAULTS, queue, input: { op: 'dequeue' }, timeout_ms };
-      for (let empty = false; !empty; ) {
+      for (let empty = false; !empty;) {
         const code = await this.#call(client, request, (output) => {
           empty = output === null;
         });

@@ -116,7 +116,7 @@ export class WorkerWorkload implements ClientWorkload {
     const { time } = this.#cluster;
     const worker = this.#jobClientFor(client);
     for (const queue of ALL_QUEUES)
-      for (let end = time.now() + timeout_ms; ; ) {
+      for (let end = time.now() + timeout_ms; ;) {
         await worker.redrive(queue, timeout_ms);
         const hasProgress = (await worker.consumeAndAck(queue, timeout_ms)) > 0;
         // Extend the deadline on progress, because a queue with a concurrency limit of 1 drains slowly.

@@ -25,13 +25,11 @@ export interface WorkerProcessConfig {
 
 /** An IPC message from a worker process to its parent. */
 export type MessageFromWorker =
-  | { readonly say: 'ready' | 'idle' }
-  | { readonly say: 'cell'; readonly id: number; readonly request: CounterRequest };
+  { readonly say: 'ready' | 'idle' } | { readonly say: 'cell'; readonly id: number; readonly request: CounterRequest };
 
 /** An IPC message from the parent to a worker process. */
 export type MessageToWorker =
-  | { readonly say: 'stop' | 'end' }
-  | { readonly say: 'cell'; readonly id: number; readonly reply: CounterReply };
+  { readonly say: 'stop' | 'end' } | { readonly say: 'cell'; readonly id: number; readonly reply: CounterReply };
 
 async function runWorker({ nodes, ttl_ms, clients, locks, seed, journal: path }: WorkerProcessConfig): Promise<void> {
   const journal = new Journal(path);

@@ -36,7 +36,7 @@ export function readSignatures(module: string): Signature[] {
     .flatMap(({ name, signature }) => {
       // Removes the nested brackets, innermost first, which leaves only the commas between parameters.
       let text = signature.replaceAll('=>', '');
-      for (let last = ''; last !== text; )
+      for (let last = ''; last !== text;)
         [last, text] = [text, text.replace(/<[^<>]*>|\{[^{}]*\}|(?<!\w)\([^()]*\)/g, '')];
       const [, list, returns] = /^(?:function )?\w+\((.*)\): (\w+)/.exec(text) ?? [];
       if (list === undefined || returns === undefined) return [];

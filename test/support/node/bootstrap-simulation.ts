@@ -81,7 +81,7 @@ export class BootstrapSimulation {
     for (const node of this.nodes) if (node.stopped) this.#crash(node, false);
     for (let round = 0; round < 12; round++) {
       for (const from of this.nodes) for (const to of this.nodes) if (from.id < to.id) this.#sendHello(from, to);
-      for (let done = false; !done; ) {
+      for (let done = false; !done;) {
         done = this.#messagesInFlight.length === 0;
         while (this.#messagesInFlight.length > 0) this.#deliver(0);
         for (const node of this.nodes) while (node.pendingWrites.length > 0) this.#completeWrite(node);

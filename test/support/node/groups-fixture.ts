@@ -191,7 +191,7 @@ export class GroupsFixture {
   }
 
   advance(ms: number): void {
-    for (const end = this.now + ms; this.now < end; ) {
+    for (const end = this.now + ms; this.now < end;) {
       this.now += TIME_STEP_MS;
       for (const groups of this.nodes.values()) groups.multiRaft.tick(this.now);
       this.runUntilIdle();
@@ -250,7 +250,7 @@ export class GroupsFixture {
 
   /** Runs loop iterations on all nodes until no work is left, without advancing time. */
   runUntilIdle(): void {
-    for (let hasProgress = true; hasProgress; ) {
+    for (let hasProgress = true; hasProgress;) {
       hasProgress = false;
       this.onIteration();
       for (const [id, groups] of this.nodes) if (this.#runIteration(id, groups)) hasProgress = true;

@@ -91,7 +91,7 @@ export class RaftSafetyChecker {
 
   #checkLogMatching(id: NodeId, raft: RaftGroup): void {
     const first = Math.max(raft.log.first, Math.min(raft.commit, this.#commitIndexByReplica.get(raft) ?? 0) + 1);
-    for (let index = first; index <= raft.log.last; ) {
+    for (let index = first; index <= raft.log.last;) {
       const batch = raft.log.batchAt(index);
       if (batch === undefined)
         throw new InvariantViolation(`${id}: entry ${index} is missing from a log that ends at ${raft.log.last}`);

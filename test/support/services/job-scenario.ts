@@ -392,7 +392,7 @@ class JobScenario {
   #drain(): void {
     for (const session of [...this.#workers]) this.#crash(session);
     const [session = 0] = this.#workers;
-    for (let before = -1; before !== this.#ledger.unfinished.length; ) {
+    for (let before = -1; before !== this.#ledger.unfinished.length;) {
       before = this.#ledger.unfinished.length;
       // A quarantined job first waits for its delay, and then for an idle worker.
       for (let i = 0; i < 3; i++) this.#advance(HOUR_MS);

@@ -52,7 +52,7 @@ export function createKeyedShard(
     /** Follows the cursors of a listing, and returns the IDs. */
     list(fields: Fields<'queue.jobs'>) {
       const ids: number[] = [];
-      for (let position = {}; ; ) {
+      for (let position = {}; ;) {
         const { jobs = [], cursor, offset } = listPage({ ...fields, ...position });
         ids.push(...jobs.map(([id]) => id));
         if (cursor === undefined) return ids;

@@ -206,7 +206,7 @@ function* hexRows(rows: Iterable<readonly [Buffer, Buffer]>): IterableIterator<[
 /** Decodes the rows of a slice into hex keys and values. A null value is a tombstone. */
 export function unpackRows(slice: Buffer): [string, string | null][] {
   const rows: [string, string | null][] = [];
-  for (let offset = 0; offset < slice.length; ) {
+  for (let offset = 0; offset < slice.length;) {
     const key = offset + 8;
     const value = key + slice.readUInt32BE(offset);
     const length = slice.readUInt32BE(offset + 4);

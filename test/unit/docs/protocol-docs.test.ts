@@ -117,7 +117,7 @@ describe('protocol/README.md and protocol/docs/reference.md', () => {
       let text = line;
       // The guide describes nested values as text. They are replaced by empty bytes, because only their type matters
       // here.
-      for (let before = ''; before !== text; ) {
+      for (let before = ''; before !== text;) {
         before = text;
         text = text.replace(/(?:bin|envelope) of (?:"[^"]*"|\d+|nil|\[(?:[^[\]]|\[\d*\])*\])/, "h''");
       }

@@ -15,11 +15,7 @@ import type {
  * as a table; `text` by its `text` field, if any. A custom format has a function and a short description.
  */
 export type ResultFormat<R = unknown> =
-  | 'value'
-  | 'record'
-  | 'rows'
-  | 'text'
-  | { readonly description: string; text(result: R, place: CommandPlace): string };
+  'value' | 'record' | 'rows' | 'text' | { readonly description: string; text(result: R, place: CommandPlace): string };
 
 interface CommandInput<A extends readonly ArgumentSpec[], F extends readonly FlagSpec[]> {
   readonly arguments: ParsedArguments<A>;

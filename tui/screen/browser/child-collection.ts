@@ -20,7 +20,7 @@ export function createChildCollection(parentQueue: string, parentId: number): Co
     emptyText: 'The parent has completed or was removed, so its children are no longer listed.',
     async *list(request) {
       const { cluster, options, pageRows } = request;
-      for (let offset = Number(request.after); ; ) {
+      for (let offset = Number(request.after); ;) {
         const { value } = await cluster.read('queue.children', [parentId, offset, pageRows], {
           ...options,
           queue: parentQueue,

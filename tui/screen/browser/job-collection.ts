@@ -124,7 +124,7 @@ async function readLog({ cluster, options }: ClusterRequest, queue: string, id: 
   const log = await unlessCode(cluster.queue(queue).logs(id, options), 'NOT_FOUND');
   if (!log?.total) return [];
   const { lines, total } = log;
-  for (let { length } = lines.join('\n'); length > BLOCK_LENGTH_MAX; ) length -= (lines.shift() ?? '').length + 1;
+  for (let { length } = lines.join('\n'); length > BLOCK_LENGTH_MAX;) length -= (lines.shift() ?? '').length + 1;
   const title = lines.length < total ? `Log (last ${lines.length} of ${formatCount(total)} lines)` : 'Log';
   return [textBlock(title, lines.join('\n'))];
 }

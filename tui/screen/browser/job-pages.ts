@@ -43,7 +43,7 @@ export async function* jobPages(
     const newestFirst = state === 'dead' && (await unlessCode(read([id], { by_finish: true }), 'UNKNOWN_COMMAND'));
     return newestFirst || (await read([priority, id]));
   };
-  for (let { after } = request; ; ) {
+  for (let { after } = request; ;) {
     const jobs = ((await readPage(after)) ?? []).map(decodeJob);
     const last = jobs.at(-1);
     if (last === undefined) return;

@@ -10,7 +10,7 @@ export async function* matchingPages<Row extends NamedRow>(
   request: ListRequest,
   readPage: (after: string) => Promise<readonly Row[]>,
 ): AsyncGenerator<Row[]> {
-  for (let { after } = request; ; ) {
+  for (let { after } = request; ;) {
     const page = await readPage(after);
     const last = page.at(-1);
     if (last === undefined) return;

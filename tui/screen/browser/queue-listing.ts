@@ -27,7 +27,7 @@ export async function* listByQueue(
   const [firstQueue = '', after = ''] = JSON.parse(request.after || '[]') as string[];
   if (firstQueue !== '') yield* listFrom(firstQueue, await readPage(firstQueue, after));
   for await (const page of queuePages({ ...unfiltered(request), after: firstQueue }))
-    for (const queues = page.filter(canHaveItems); queues.length > 0; ) {
+    for (const queues = page.filter(canHaveItems); queues.length > 0;) {
       const listings = queues
         .splice(0, PARALLEL_QUEUES_MAX)
         .map(async ({ name }) => listFrom(name, await readPage(name, '')));

@@ -72,7 +72,7 @@ async function readBullMQSchedulers(
 ): Promise<ListItem[]> {
   if (!(await isBullMQQueue(cluster, queue, options))) return [];
   const prefix = bullMQKeyOf(queue, 'scheduler');
-  for (let cursor: string | undefined = after; cursor !== undefined; ) {
+  for (let cursor: string | undefined = after; cursor !== undefined;) {
     const read = cluster.read('line.keys', [prefix, cursor, pageRows], { ...options, group: cluster.groupOf(queue) });
     // The prefix is INVALID if it is longer than any key.
     const rows = ((await unlessCode(read, 'FORBIDDEN', 'INVALID'))?.value ?? []) as ResultOf<'line.keys'>;

@@ -24,7 +24,7 @@ export class RowPlaceholders {
 
   #fillLine(line: string): string {
     let text = '';
-    for (let at = 0; at < line.length; ) {
+    for (let at = 0; at < line.length;) {
       const row = this.#rows[line.charCodeAt(at) - PRIVATE_USE_START];
       text += row === undefined ? line[at] : row.text;
       at += row?.width ?? 1;

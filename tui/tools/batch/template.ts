@@ -10,8 +10,7 @@ export interface Template {
 
 /** Literal text or a variable. `offset` is where the part starts in the template's source. */
 type TemplatePart =
-  | { readonly offset: number; readonly text: string }
-  | { readonly offset: number; readonly name: string };
+  { readonly offset: number; readonly text: string } | { readonly offset: number; readonly name: string };
 
 export type VariableLookup = (name: string) => unknown;
 

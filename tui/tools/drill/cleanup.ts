@@ -99,7 +99,7 @@ export async function awaitRecovery(
 ): Promise<string | null> {
   const deadline = clock.now() + RECOVERY_TIMEOUT_MS;
   // A node that has just resumed can report a link that is about to close, so a second observation must agree.
-  for (let wasRecovered = false; ; ) {
+  for (let wasRecovered = false; ;) {
     const problem = findRecoveryProblem(await cluster.observe(), nodes);
     if ((problem === null && wasRecovered) || signal.aborted) return null;
     wasRecovered = problem === null;

@@ -95,7 +95,7 @@ function* listLevels(
   const start = from[0] < low ? startOfLevel(low) : from[0] >= high ? startOfLevel(high) : from;
   const ordinary = listPages(lifecycle, queue, undefined, start, isReverse);
   const indexed = lifecycle.positions.index.scan(queue, start, isReverse);
-  for (let [a, b] = [ordinary.next(), indexed.next()]; !a.done || !b.done; ) {
+  for (let [a, b] = [ordinary.next(), indexed.next()]; !a.done || !b.done;) {
     const isOrdinary = b.done || (!a.done && comparePositions(a.value, b.value) < 0 !== isReverse);
     const position: JobPosition = isOrdinary ? a.value : b.value;
     if (position[0] < low || position[0] >= high) return;

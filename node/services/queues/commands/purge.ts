@@ -57,7 +57,7 @@ function purgeWithinBudget(
   let examined = 0;
   for (const mask of stateMasks) {
     const idAt = searchOnDemand(lifecycle, queue, end, mask);
-    for (let from = 0, next = end; idAt(from) !== undefined; ) {
+    for (let from = 0, next = end; idAt(from) !== undefined;) {
       if (examined >= page_max || !hasBudget(at, examined)) return finish(next);
       const { flow, lowestId } = flowAt(lifecycle, queue, idAt, from);
       work.spend(flow.length);
@@ -117,7 +117,7 @@ function selectBelow(
   const ids = idsBelow(lifecycle, queue, end, stateMask, limit);
   if (ids.length < limit || rulesVersion < RULES_V5) return ids;
   // One command adds all jobs of a flow, so only the last flow of a page can continue below it.
-  for (let checked = Math.max(0, ids.length - limits.flow_jobs_max); checked < ids.length; ) {
+  for (let checked = Math.max(0, ids.length - limits.flow_jobs_max); checked < ids.length;) {
     const last = ids.at(-1) as number;
     let lowest = last;
     while (checked < ids.length) lowest = Math.min(lowest, features.lowestDependentId(queue, ids[checked++] as number));

@@ -383,7 +383,7 @@ export class Consumers implements JobFeature, Reservations {
     const worker = needsAck(request) ? { session, visibility_ms: request.visibility_ms } : undefined;
     const deliveries: DeliveryTuple[] = [];
     const messages: number[] = [];
-    for (let bytes = 0; next !== undefined && chunks.canReceive(session, next.body, worker !== undefined); ) {
+    for (let bytes = 0; next !== undefined && chunks.canReceive(session, next.body, worker !== undefined);) {
       const properties = this.#propertiesOf(name, next.id, request);
       bytes += next.body.length + (properties?.length ?? 0);
       if (deliveries.length > 0 && bytes > RESPONSE_BYTES_MAX) break;

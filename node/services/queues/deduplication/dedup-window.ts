@@ -119,7 +119,7 @@ export class DedupWindow implements JobFeature {
 
   /** Removes two expired deduplication IDs per added ID, then more from `queue` while it exceeds `bytes_max`. */
   removeExpired(queue: string, time: number, addedCount: number, bytes_max: number): void {
-    for (let remaining = 2 * addedCount; remaining > 0; ) {
+    for (let remaining = 2 * addedCount; remaining > 0;) {
       const [[expiresAt, oldestQueue]] = this.#queuesByExpiry.first() ?? [[Number.POSITIVE_INFINITY, '']];
       if (expiresAt > time) break;
       remaining -= this.#removeExpiredFrom(oldestQueue, time, remaining);
@@ -137,7 +137,7 @@ export class DedupWindow implements JobFeature {
   }
 
   advance(at: Instant): void {
-    for (let count = 0; count < TIMERS_PER_ENTRY_MAX && this.deadline() <= at.time && hasBudget(at, count); ) {
+    for (let count = 0; count < TIMERS_PER_ENTRY_MAX && this.deadline() <= at.time && hasBudget(at, count);) {
       const [[, queue]] = this.#queuesByExpiry.first() as [readonly [number, string], null];
       count += Math.max(1, this.#removeExpiredFrom(queue, at.time, TIMERS_PER_ENTRY_MAX - count));
       this.#ids.prefetch(1);

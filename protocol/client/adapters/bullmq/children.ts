@@ -32,7 +32,7 @@ export function createChildMethods(queue: NativeQueue) {
     });
   async function load(jobId: string, standings: ChildStanding[], cursor = 0, count = Number.POSITIVE_INFINITY) {
     const children: Child[] = [];
-    for (let from = cursor; ; ) {
+    for (let from = cursor; ;) {
       const [counts, rows, next] = await readPage([
         toReference(jobId),
         standings,

@@ -33,7 +33,7 @@ const PROGRESS_BYTES_MAX = 65_533;
 
 /** A job with large data and a large result takes two requests. */
 export async function readJob(queue: Pick<NativeQueue, 'read'>, jobId: string, names: Part[], nativeName?: string) {
-  for (const parts: (Buffer | null)[] = []; ; ) {
+  for (const parts: (Buffer | null)[] = []; ;) {
     const { state, ...job } = fromPairs(
       await queue.read('bullmq.job', [toReference(jobId), names.slice(parts.length)], nativeName),
     );

@@ -32,7 +32,7 @@ export function createListingMethods(queue: NativeQueue) {
     const isMirrored = first > total - first - count;
     const reverse = isAscending === isMirrored;
     const jobIds: string[] = [];
-    for (let offset = isMirrored ? total - first - count : first, cursor: number[] = []; jobIds.length < count; ) {
+    for (let offset = isMirrored ? total - first - count : first, cursor: number[] = []; jobIds.length < count;) {
       const fields = toPairs<ArgumentOf<'bullmq.list'>[1][number]>({
         offset,
         cursor,

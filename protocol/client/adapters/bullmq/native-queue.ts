@@ -102,7 +102,7 @@ export class NativeQueue {
 
   async valuesOf<T>(kind: ArgumentOf<'bullmq.values'>[0]): Promise<T[]> {
     const values: T[] = [];
-    for (let cursor = ''; ; ) {
+    for (let cursor = ''; ;) {
       const [page, next] = await this.read('bullmq.values', [kind, cursor]);
       values.push(...page.map((value) => decodeBody(value) as T));
       if (next === '') return values;
@@ -162,7 +162,7 @@ export class NativeQueue {
     fields: ChangeFields = {},
     policy?: WaitListeners,
   ): Promise<number> {
-    for (let cursor: number[] | undefined; ; ) {
+    for (let cursor: number[] | undefined; ;) {
       const pairs = toPairs<ArgumentOf<'bullmq.change'>[2][number]>({ ...fields, cursor });
       const [value, next] = await this.command('bullmq.change', [job, action, pairs], undefined, policy);
       if (next.length === 0) return value;

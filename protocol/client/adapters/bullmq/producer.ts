@@ -80,7 +80,7 @@ export function createProducer(queue: NativeQueue): Pick<IQueueBackend, 'addJob'
 }
 
 async function sendAll(queue: NativeQueue, additions: readonly Addition[]): Promise<void> {
-  for (let start = 0; start < additions.length; ) {
+  for (let start = 0; start < additions.length;) {
     const jobs = additions.slice(start).map(({ job }) => job);
     try {
       for (const verdict of await queue.shared.adds.send(queue, jobs)) additions[start++]?.resolve(verdict);
@@ -161,7 +161,7 @@ async function commitFlows(queue: NativeQueue, first: BullMQJob[], staged: reado
   const upload = randomInt(2 ** 47);
   let verdicts: Verdict[];
   try {
-    for (let start = 0; start < staged.length; ) {
+    for (let start = 0; start < staged.length;) {
       const chunk = nextChunk(staged, start, bytesOf);
       await queue.command('bullmq.stage', [upload, chunk]);
       start += chunk.length;

@@ -16,7 +16,7 @@ export async function awaitJobResult(
 ): Promise<unknown> {
   const { wait_ms, onError, ...options } = checkOptions(rawOptions);
   const deadline_ms = now() + checkWaitMs(wait_ms, DEFAULT_WAIT_MS);
-  for (let target = reference; ; ) {
+  for (let target = reference; ;) {
     let job = await queue.get(target, options);
     let status: JobStatus | undefined;
     if (job === undefined) status = await queue.result(target, options);

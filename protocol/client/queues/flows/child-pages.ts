@@ -22,7 +22,7 @@ export async function* readChildPages(
   options: CallOptions | undefined,
   pageSize = FLOW_SERVICE.limits.flow_jobs_max.value,
 ): AsyncGenerator<ChildPage, undefined> {
-  for (let offset = 0; ; ) {
+  for (let offset = 0; ;) {
     const page = await compatibility.request(target, 'queue.children', [id, offset, pageSize], options);
     if (page === null) return;
     const [total, rows] = page;

@@ -79,7 +79,7 @@ export class FlowAdmin {
           else if (state === 'removed' && !parentsOfRemoved.includes(parent)) parentsOfRemoved.push(parent);
       return children;
     };
-    for (let level = [await this.#findRoot(id)]; level.length > 0; ) {
+    for (let level = [await this.#findRoot(id)]; level.length > 0;) {
       levels.push(level);
       level = (await Promise.all(level.map(readChildren))).flat();
     }
@@ -89,7 +89,7 @@ export class FlowAdmin {
   async #findRoot(id: number): Promise<JobKey> {
     const queue = this.#target.name;
     let root: JobKey | undefined;
-    for (let job = await this.#readJob([queue, id]); job !== undefined; ) {
+    for (let job = await this.#readJob([queue, id]); job !== undefined;) {
       root = job.key;
       job = job.parent && (await this.#readJob([job.parent.queue, job.parent.id]));
     }

@@ -17,7 +17,7 @@ export function isTemporaryRefusal(error: unknown): error is ConcordError {
 
 /** Yields the delay before each retry, in ms. */
 export function* resultRetryDelays(): Generator<number, undefined> {
-  for (let total_ms = 0; total_ms < RESULT_RETRY_MS_MAX; ) {
+  for (let total_ms = 0; total_ms < RESULT_RETRY_MS_MAX;) {
     const delay_ms = Math.min(total_ms + BACKOFF_MS.first, BACKOFF_MS.max);
     total_ms += delay_ms;
     yield delay_ms;

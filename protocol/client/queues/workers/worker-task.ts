@@ -250,7 +250,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
   /** Retries after temporary errors, and keeps the delivery meanwhile. A stopping worker has no time for that. */
   async #storeResult(result: Buffer, options: CallOptions, isStopping: () => boolean): Promise<void> {
     const { timers } = this.#context.connection;
-    for (const delays = resultRetryDelays(); ; )
+    for (const delays = resultRetryDelays(); ;)
       try {
         await this.ackWithResult(result, options);
         return;

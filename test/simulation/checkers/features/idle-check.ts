@@ -138,7 +138,7 @@ async function runProbe(cluster: SimulatedCluster, client: Cluster, probe: Timer
   const armedAt = time.now();
   const commit = cluster.raftChecker.committed(group);
   cluster.processOf(CLIENT_NAME).pause();
-  for (let fired = 0; fired < due_ms.length; ) {
+  for (let fired = 0; fired < due_ms.length;) {
     await cluster.advance(POLL_INTERVAL_MS);
     const leader = leaderOf(cluster, group);
     const replica = leader === '' ? undefined : cluster.replica(leader, group);

@@ -8,13 +8,7 @@ const LOAD_MS = 2000;
 const SOURCE_ERROR = 'password rejected';
 
 type Fate =
-  | 'succeeds'
-  | 'throws'
-  | 'returns undefined'
-  | 'is invalidated'
-  | 'expires at once'
-  | 'hangs'
-  | 'is too large';
+  'succeeds' | 'throws' | 'returns undefined' | 'is invalidated' | 'expires at once' | 'hangs' | 'is too large';
 
 /** The fates of consecutive loads, of which the last repeats; and the most loads that `clients` can cause. */
 const CASES: [fates: Fate[], loadsMax: (clients: number) => number][] = [

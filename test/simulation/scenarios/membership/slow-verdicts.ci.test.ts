@@ -176,7 +176,7 @@ describe('slow verdict', () => {
     /** Adds about 500 kB of jobs per second for `ms`, and calls `beforeAdd` before each job. */
     async function addLargeJobs(cluster: SimulatedCluster, ms: number, beforeAdd = () => {}): Promise<void> {
       const client = await cluster.result(cluster.client('a'));
-      for (const until = cluster.time.now() + ms; cluster.time.now() < until; ) {
+      for (const until = cluster.time.now() + ms; cluster.time.now() < until;) {
         beforeAdd();
         const added = client.command('queue.enqueue', [encode(Buffer.alloc(200_000))]);
         await cluster.advance(400);

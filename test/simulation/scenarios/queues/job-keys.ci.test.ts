@@ -39,7 +39,7 @@ describe('jobs with keys and retention', () => {
     await run(jobs.produceMany([1, 2, 3, 4, 5]));
     for (let i = 0; i < 5; i++) await run((await consume()).ack());
     const bodies: unknown[] = [];
-    for (let page = await run(jobs.completed({ n: 2 })); page.length > 0; ) {
+    for (let page = await run(jobs.completed({ n: 2 })); page.length > 0;) {
       for (const job of page) await run(jobs.cancel(job, { completed: true }));
       bodies.push(...page.map(({ body }) => body));
       page = await run(jobs.completed({ n: 2, after: JSON.parse(JSON.stringify(page.at(-1))) }));

@@ -199,7 +199,7 @@ describe('job results and events', () => {
     await cluster.result(jobs.produceMany(Array(100).fill(1)));
     const times: number[] = [];
     const consumeFor = async (ms: number) => {
-      for (const end = cluster.time.now() + ms; cluster.time.now() < end; ) {
+      for (const end = cluster.time.now() + ms; cluster.time.now() < end;) {
         const messages = await jobs.consume({ n: 5, wait_ms: 500 });
         for (const _ of messages) times.push(cluster.time.now());
         await messages[0]?.nack({ release: true });

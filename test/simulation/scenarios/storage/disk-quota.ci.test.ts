@@ -29,7 +29,7 @@ describe('a disk quota', () => {
   /** Writes until the nodes lack space for good. Returns the number of attempts. */
   async function fill(write: (n: number) => Promise<unknown>): Promise<number> {
     let attempts = 0;
-    for (let refusals = 0; refusals < 3; ) {
+    for (let refusals = 0; refusals < 3;) {
       expect(attempts).to.be.below(500);
       const code = await cluster.result(
         write(attempts++).then(

@@ -227,7 +227,7 @@ describe('a full disk', () => {
     await enqueueUntilRejected();
     const bodies: unknown[] = [];
     // Dequeue until there is no space even for dequeue commands.
-    for (let isDone = false; !isDone; ) {
+    for (let isDone = false; !isDone;) {
       const call = client.queue().dequeue({ timeout_ms: 3000 });
       await cluster.result(
         call.then(

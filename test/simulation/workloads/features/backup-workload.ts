@@ -152,7 +152,7 @@ export class BackupWorkload implements ClientWorkload {
     const context = this.#context;
     const restored: (readonly [name: string, write: number])[] = [];
     for (const queue of QUEUE_NAMES)
-      for (let page = await client.queue<number>(queue).peek({ n: 1000 }); page.length > 0; ) {
+      for (let page = await client.queue<number>(queue).peek({ n: 1000 }); page.length > 0;) {
         restored.push(...page.map(({ body }) => [queue, body] as const));
         page = await client.queue<number>(queue).peek({ n: 1000, after: page.at(-1) as (typeof page)[number] });
       }

@@ -87,7 +87,7 @@ export class FlowWorkload implements ClientWorkload {
     const { time } = this.#context.cluster;
     const deadline = time.now() + timeout_ms;
     // A round can look idle while a job moves from one queue's children to another queue's parents.
-    for (let idleRounds = 0; idleRounds < 2; ) {
+    for (let idleRounds = 0; idleRounds < 2;) {
       let active = 0;
       for (const name of ALL_QUEUES) active += await this.#drainOnce(client, name);
       idleRounds = active === 0 ? idleRounds + 1 : 0;

@@ -169,7 +169,7 @@ async function eraseAtOnce(run: CheckedCluster, client: Cluster, model: ErasureM
 
 /** Searches the disk of each member as soon as that member reports no pending erasure. */
 async function awaitErasure({ cluster, members }: CheckedCluster, model: ErasureModel, end: number): Promise<void> {
-  for (let pending = members; pending.length > 0; ) {
+  for (let pending = members; pending.length > 0;) {
     if (cluster.time.now() > end) throw new InvariantViolation(`${pending} did not erase the purged files in time`);
     await cluster.advance(POLL_INTERVAL_MS);
     for (const id of pending) if (!isErasing(cluster, id)) searchDisk(cluster, id, model);

@@ -22,7 +22,7 @@ function recordEntryBatches(): { place: Buffer; run: RecoveredEntryBatch }[] {
   for (let i = 0; i < SESSION_COUNT; i++) fixture.openSession('n1', 100_000);
   const { log } = fixture.replica('n1', 'c').raft;
   const runs: { place: Buffer; run: RecoveredEntryBatch }[] = [];
-  for (let at = 1; at <= log.last; ) {
+  for (let at = 1; at <= log.last;) {
     const place = log.batchAt(at)?.location as Buffer;
     const run = describeEntryBatch(place);
     runs.push({ place, run });

@@ -78,7 +78,7 @@ describe('process metrics', () => {
     while (sampleCount() < 2) await sleep(5);
     const before = metricValue('event_loop_delay_seconds', '', '_sum');
     // Block for longer than the sampling interval, so that a sample is delayed.
-    for (const until = performance.now() + 500; performance.now() < until; );
+    for (const until = performance.now() + 500; performance.now() < until;);
     const seen = sampleCount();
     while (sampleCount() < seen + 2) await sleep(5);
     expect(metricValue('event_loop_delay_seconds', '1')).to.be.above(0.1);

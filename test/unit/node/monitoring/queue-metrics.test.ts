@@ -94,7 +94,7 @@ describe('per-queue metrics', () => {
     for (let i = 0; i < 6; i++) metrics.addDynamic('queue_dead_letters', () => rows, { isPerQueue: true });
     expect(metrics.rows()).to.deep.equal([['concord_up', {}, 1]]);
     let total = 0;
-    for (let from: number | null = 0; from !== null; ) {
+    for (let from: number | null = 0; from !== null;) {
       const page = metrics.page('', from);
       expect(encode(page).length).to.be.below(LIMITS.frame_bytes_max);
       total += page.rows.length;

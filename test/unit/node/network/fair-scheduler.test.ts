@@ -32,7 +32,7 @@ describe('fair scheduling of requests among users', () => {
   }
 
   function advance(ms: number): void {
-    for (const end = now + ms; now < end; ) {
+    for (const end = now + ms; now < end;) {
       now++;
       for (const timer of timers.splice(0))
         if (timer.at <= now) timer.task();

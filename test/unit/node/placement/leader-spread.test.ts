@@ -41,7 +41,7 @@ function balance(members: readonly string[], plan: readonly ShardPlacement[], le
         },
       }),
     });
-  for (let previous = -1; previous < transfers; ) {
+  for (let previous = -1; previous < transfers;) {
     previous = transfers;
     for (const self of members)
       new ShardMover(

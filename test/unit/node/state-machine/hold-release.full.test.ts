@@ -82,7 +82,7 @@ describe('releasing more holds than an unscaled shard can have', () => {
       await permit('k');
       const login = { user: 'ann', secret: () => Buffer.from(secret), trust: null };
       const ann: Cluster = await cluster.result(cluster.client('ann', {}, login));
-      for (let id = 0; id < 20_500; ) {
+      for (let id = 0; id < 20_500;) {
         const open = () => ann.command('watch.open', [++id, 'k', false]);
         await cluster.result(Promise.all(Array.from({ length: 500 }, open)));
       }

@@ -74,7 +74,7 @@ describe('listings by a restricted user', () => {
   async function listNames(operation: OperationName, groups: readonly string[], options: OperationOptions) {
     const names: string[] = [];
     for (const group of groups) {
-      for (let after = ''; ; ) {
+      for (let after = ''; ;) {
         const argument = operation === 'lock.list' ? ['', 0, 1, after] : ['', after, 1];
         const { value } = await cluster.result(teamClient.read(operation, argument as never, { ...options, group }));
         const [row] = value as [string][];

@@ -54,7 +54,7 @@ export class QueueRestorer {
 
   async begin(): Promise<void> {
     const { queue, settings, last_id } = this.outline;
-    for (let attempts = 0; this.earlier === 'nothing' || this.earlier === 'begun'; ) {
+    for (let attempts = 0; this.earlier === 'nothing' || this.earlier === 'begun';) {
       const status = await this.#send('queue.restore_begin', [this.#archive, settings, last_id]);
       if (status === 'ready') return;
       if (status === 'waiting')

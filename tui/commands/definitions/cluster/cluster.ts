@@ -229,7 +229,7 @@ export const CLUSTER_COMMANDS = {
         ? await cluster.admin('log', { group, count: 1, from: null }, call.callOptions(receipt.node))
         : undefined;
       const end = Number((newest?.value as LogRow[] | undefined)?.at(-1)?.['index'] ?? 0);
-      for (let page = receipt.value as LogRow[]; page.length > 0; ) {
+      for (let page = receipt.value as LogRow[]; page.length > 0;) {
         for (const row of page) reply.add(row);
         const from = Number(page.at(-1)?.['index']) + 1;
         if (from > end) break;

@@ -106,7 +106,7 @@ export async function fetchMetrics(pattern: string, call: CommandCall): Promise<
 
 async function fetchNodeMetrics(cluster: Cluster, pattern: string, options: CallOptions) {
   const rows: MetricRow[] = [];
-  for (let from = 0; ; ) {
+  for (let from = 0; ;) {
     const receipt = await cluster.admin('metrics', { pattern, from }, options);
     const page = receipt.value as MetricPage;
     rows.push(...page.rows);

@@ -54,7 +54,7 @@ async function collectPages<R>(
 ): Promise<PagedResult<R[]>> {
   let receipt = first;
   const rows = [...(first.value as R[])];
-  for (let length = rows.length; length === PAGE_ROWS_MAX; ) {
+  for (let length = rows.length; length === PAGE_ROWS_MAX;) {
     const next = await fetchNext(rows);
     receipt = next;
     length = (next.value as R[]).length;

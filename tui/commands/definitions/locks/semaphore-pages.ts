@@ -15,7 +15,7 @@ const PAGE_ROWS_MAX = LOCK_SERVICE.limits.lock_rows_max.value;
 
 export async function listSemaphores(cluster: Cluster, glob: string, options: CallOptions) {
   const rows = [];
-  for (let after = ''; ; ) {
+  for (let after = ''; ;) {
     const receipt = await cluster.read('sem.list', [glob, PAGE_ROWS_MAX, after], options);
     const [page, hasMore] = receipt.value as ResultOf<'sem.list'>;
     for (const [name, status, clients, waiting] of page) {

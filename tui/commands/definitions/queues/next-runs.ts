@@ -12,7 +12,7 @@ const PREVIEW_RUN_COUNT = 3;
 export function previewCronRuns(cron: string, timezone: string, from = Date.now(), end = SCHEDULE_TIME_MAX): string[] {
   const runs: string[] = [];
   try {
-    for (let after: number | null = from; runs.length < PREVIEW_RUN_COUNT; ) {
+    for (let after: number | null = from; runs.length < PREVIEW_RUN_COUNT;) {
       after = nextCronTime(cron, timezone, after);
       if (after === null || after > end) break;
       runs.push(formatIsoTime(after, TimeZone.fromName(timezone).offsetAt(after)));
@@ -32,7 +32,7 @@ export async function previewIntervalRuns(
 ): Promise<string[]> {
   try {
     // Start listing at the name minus its last character, which skips most of the schedules that sort before it.
-    for (let after = [...name].slice(0, -1).join(''); ; ) {
+    for (let after = [...name].slice(0, -1).join(''); ;) {
       const rows = await RemoteQueueAdmin.inspectorOf(queue).schedulePage(after, options);
       const row = rows.find((schedule) => schedule.name === name);
       if (row !== undefined) {

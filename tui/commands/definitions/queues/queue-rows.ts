@@ -48,7 +48,7 @@ export async function listQueues(glob: string, call: CommandCall): Promise<Comma
 
 async function listShardQueues(group: string, glob: string, cluster: Cluster, options: CallOptions) {
   const rows: QueueListingRow[] = [];
-  for (let after = ''; ; ) {
+  for (let after = ''; ;) {
     const page = await readQueuePage(cluster, { group, glob, after, n: QUEUES_PER_PAGE }, options);
     rows.push(...page.map((listed) => toQueueRow(listed, group)));
     if (page.length < QUEUES_PER_PAGE) return rows;

@@ -37,7 +37,7 @@ async function* listJobs(call: RouteCall<z.infer<typeof QUERY>, unknown>): Listi
   const inspector = RemoteQueueAdmin.inspectorOf(cluster.queue(name));
   const isBullMQ = await isBullMQQueue(cluster, name, options);
   let cursor = after === '' ? undefined : after.split('.').map(Number);
-  for (let count = 0; ; ) {
+  for (let count = 0; ;) {
     const selection = { ...filters, reverse: reverse || undefined, cursor, n: n + 1 - count };
     const rows = await inspector.jobs(selection, options, true);
     if (rows.length === 0) return;

@@ -46,7 +46,7 @@ async function* listQueues({
 }: RouteCall<{ match: string; after: string; n: number }, unknown>): Listing<z.infer<typeof QUEUE>> {
   const shards = cluster.groups.filter((group) => group !== COORDINATION_GROUP);
   const n = Math.min(query.n + 1, SHARD_PAGE_LENGTH_MAX);
-  for (let { after } = query; ; ) {
+  for (let { after } = query; ;) {
     const pages = await Promise.all(
       shards.map((group) => readQueuePage(cluster, { group, glob: query.match, after, n }, options)),
     );

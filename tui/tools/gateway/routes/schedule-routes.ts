@@ -62,7 +62,7 @@ async function* listSchedules(
 ): Listing<z.infer<typeof LISTED_SCHEDULE>> {
   const isPastNative = after.startsWith(BULLMQ);
   // Release 0.2.0 accepted a schedule with an empty name, and '' as a position would restart the listing.
-  for (let cursor = after; !isPastNative; ) {
+  for (let cursor = after; !isPastNative;) {
     const position = cursor && (cursor.slice(NATIVE.length) || '\0');
     const { value } = await cluster.read('schedule.list', [position, PAGE_LENGTH_MAX], { ...options, queue: name });
     const rows = value as ResultOf<'schedule.list'>;

@@ -66,7 +66,7 @@ type ConsumeCall = RouteCall<unknown, { n: number; wait_ms: number; visibility_m
 async function takeJobs(call: ConsumeCall): Promise<Jobs> {
   const { client, name: queue, body } = call;
   const end_ms = performance.now() + body.wait_ms;
-  for (let { wait_ms } = body; ; ) {
+  for (let { wait_ms } = body; ;) {
     const fetched = await runWait(call, wait_ms, (options) => client.jobWaits.take(queue, body.n, wait_ms, options));
     const jobs = await deliverJobs(call, fetched);
     wait_ms = Math.floor(end_ms - performance.now());

@@ -34,7 +34,7 @@ describe('partitions with large backlogs', function () {
       const { addEach, add, take, workAll, tables } = createPartitionShard({ partition_concurrency: 1 });
       const names = Array.from({ length: tenants }, (_, i) => `tenant ${i}`);
       addEach([...names, ...names]);
-      for (let taken = 0; taken < tenants; ) taken += take(1000).length;
+      for (let taken = 0; taken < tenants;) taken += take(1000).length;
       let reads = 0;
       for (const name of ['queues.partitions', 'queues.partitions.links', 'queues.partitions.jobs'])
         for (const method of ['get', 'scan']) {

@@ -324,7 +324,7 @@ describe('a work queue', () => {
         ack(WORKER_A, id, 1);
       }
     };
-    for (let isWaiting = false; deliveries.length < 60; ) {
+    for (let isWaiting = false; deliveries.length < 60;) {
       if (!isWaiting) {
         const { outcome } = run(WORKER_A, 'queue.consume', [5, 60_000, 0, false]);
         isWaiting = outcome?.form === 'pending';

@@ -38,7 +38,7 @@ describe('the ids of imported BullMQ jobs', () => {
       ],
     ]);
     const jobs = Array.from({ length: 250 }, (_, i) => bullMQJob(`done ${i}`, { history, result: encode('1') }));
-    for (let start = 0; start < jobs.length; ) start += shard.add(...jobs.slice(start)).length;
+    for (let start = 0; start < jobs.length;) start += shard.add(...jobs.slice(start)).length;
     expect(shard.pass().list('completed')).to.have.length(250);
     expect(shard.send('bullmq.manage', ['trim_events', []])[0]).to.equal(0);
   });

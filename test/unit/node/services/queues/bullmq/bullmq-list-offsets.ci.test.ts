@@ -84,7 +84,7 @@ describe('a page of BullMQ jobs at a large offset', () => {
       'active',
       (shard) => {
         add(shard, JOB_COUNT + 100, (i) => ({ priority: i % 3 }));
-        for (let count = 0; count < JOB_COUNT; ) count += shard.fetch(Math.min(BATCH, JOB_COUNT - count)).length;
+        for (let count = 0; count < JOB_COUNT;) count += shard.fetch(Math.min(BATCH, JOB_COUNT - count)).length;
       },
     ],
     'failed jobs': [
