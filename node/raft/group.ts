@@ -25,6 +25,7 @@ import { onLinkDown, onLinkUp } from './links.js';
 import { advanceMembership, informRemovedNode, setTargetMembers } from './membership.js';
 import { isQuorum, isVoter } from './quorum.js';
 import type { LogStart, RaftLogView } from './raft-log.js';
+import { chooseReadQuorum, type HeartbeatLatencies } from './read-rounds.js';
 import { confirmReads, holdReads, onReadIndex, onReadIndexReply, requestReadIndex } from './reads.js';
 import { checkRepairComplete, endRepair, enterRepairTerm } from './repair.js';
 import {
@@ -379,8 +380,14 @@ export class RaftGroup {
     return s.role === 'leader' ? Math.min(leadershipDeadline(s), deferralDeadline(s)) : s.electionAt;
   }
 
+  /** True if an urgent read waits for a reply to `nextRound` or a later round. */
   needsHeartbeatRound(nextRound: number): boolean {
     return (this.#state.reads.findLast(({ isUrgent }) => isUrgent)?.round ?? 0) >= nextRound;
+  }
+
+  /** Adds the members that must get `round` for its reads to `asked`. Returns false if all members must get it. */
+  chooseReadQuorum(round: number, latencies: HeartbeatLatencies, asked: Set<NodeId>, now: number): boolean {
+    return chooseReadQuorum(this.#stateAt(now), round, latencies, asked);
   }
 
   view(): RaftView {

@@ -6,6 +6,7 @@
 import { OVERDUE_HEARTBEAT_FRACTION } from './congestion.js';
 import type { RaftGroup } from './group.js';
 import { LinkTurns } from './link-turns.js';
+import { HeartbeatLatencies } from './read-rounds.js';
 import { ThriftSchedule } from './thrift-schedule.js';
 import type {
   GroupId,
@@ -42,6 +43,12 @@ export class MultiRaft {
   #round = 0;
   #lastHeartbeatAt = Number.NEGATIVE_INFINITY;
   #nextHeartbeatAt = Number.POSITIVE_INFINITY;
+  /** When the latest round was sent, which unlike `#lastHeartbeatAt` includes the rounds that only confirm reads. */
+  #lastRoundAt = Number.NEGATIVE_INFINITY;
+  readonly #latencies = new HeartbeatLatencies();
+  /** The groups with reads for which only a majority was asked, and when all members are asked. */
+  readonly #groupsWithOpenReads = new Set<RaftGroup>();
+  #askAllAt = Number.POSITIVE_INFINITY;
   readonly #commitByLedGroup = new Map<RaftGroup, number>();
   readonly #sendingGroups = new Set<RaftGroup>();
   /** True if a commit index or a leadership has changed since the last heartbeat round. */
@@ -106,6 +113,7 @@ export class MultiRaft {
     this.linkTurns.onDisconnected(peer);
     this.#heartbeatAtByPeer.delete(peer);
     this.#contactAtByPeer.delete(peer);
+    this.#latencies.forget(peer);
     for (const group of this.#groups.values()) group.onDisconnected(peer, now);
   }
 
@@ -146,37 +154,59 @@ export class MultiRaft {
 
   /** Sends heartbeats if due or if reads need them. Called once per loop iteration with the groups that had events. */
   sendHeartbeatsIfDue(now: number, dirtyGroups: Iterable<RaftGroup> = this.#groups.values()): void {
-    const { heartbeat_ms, election_ms } = this.#settings;
-    let isRoundNeeded = this.#nextHeartbeatAt === Number.POSITIVE_INFINITY;
+    const { heartbeat_ms, election_ms, thrift_ms } = this.#settings;
+    let isRegular = this.#nextHeartbeatAt === Number.POSITIVE_INFINITY;
+    let asked: Set<NodeId> | undefined;
     for (const group of dirtyGroups) {
       const previousCommit = this.#commitByLedGroup.get(group) ?? 0;
       const { isLeader, commit } = group;
       if (previousCommit !== (isLeader ? commit : 0)) this.#hasChanges = true;
       if (isLeader) this.#commitByLedGroup.set(group, commit);
       else this.#commitByLedGroup.delete(group);
-      isRoundNeeded ||= isLeader && group.needsHeartbeatRound(this.nextRound);
+      if (!isLeader || !group.needsHeartbeatRound(this.nextRound)) continue;
+      asked ??= new Set();
+      this.#groupsWithOpenReads.add(group);
+      isRegular ||= !group.chooseReadQuorum(this.nextRound, this.#latencies, asked, now);
     }
     if (this.#commitByLedGroup.size === 0) {
       this.#nextHeartbeatAt = Number.POSITIVE_INFINITY;
+      this.#closeReads();
       return;
     }
     const hasChanges = this.#hasChanges;
     if (hasChanges) this.#nextHeartbeatAt = Math.min(this.#nextHeartbeatAt, this.#lastHeartbeatAt + heartbeat_ms);
-    if (!isRoundNeeded && now < this.#nextHeartbeatAt) return;
+    if (isRegular || now >= this.nextHeartbeatAt) {
+      this.#hasChanges = false;
+      this.#lastHeartbeatAt = now;
+      const idle_ms = Math.max(heartbeat_ms, election_ms * IDLE_HEARTBEAT_FRACTION);
+      this.#nextHeartbeatAt = now + Math.min(hasChanges ? heartbeat_ms : idle_ms, this.#heartbeat_ms_max());
+      this.#closeReads();
+      this.#sendRound(this.#electionTimeoutByPeer.keys(), now);
+    } else if (asked !== undefined) {
+      this.#askAllAt = Math.min(this.#askAllAt, now + thrift_ms);
+      this.#sendRound(asked, now);
+    }
+  }
+
+  #closeReads(): void {
+    this.#groupsWithOpenReads.clear();
+    this.#askAllAt = Number.POSITIVE_INFINITY;
+  }
+
+  /** Every heartbeat has the rows of all groups, because its reply counts for each group that it does not list. */
+  #sendRound(peers: Iterable<NodeId>, now: number): void {
     this.#round++;
-    this.#hasChanges = false;
-    this.#lastHeartbeatAt = now;
-    const idle_ms = Math.max(heartbeat_ms, election_ms * IDLE_HEARTBEAT_FRACTION);
-    this.#nextHeartbeatAt = now + Math.min(hasChanges ? heartbeat_ms : idle_ms, this.#heartbeat_ms_max());
+    this.#lastRoundAt = now;
     this.#sampleRound(now);
-    for (const peer of this.#electionTimeoutByPeer.keys()) {
+    for (const peer of peers) {
       const groups: Heartbeat['groups'] = [];
       for (const group of this.#commitByLedGroup.keys()) {
         const row = group.heartbeatFor(peer, this.#round, now);
         if (row !== null) groups.push(row);
       }
-      if (groups.length > 0)
-        this.#messages.push({ to: peer, message: { kind: 'heartbeat', round: this.#round, groups } });
+      if (groups.length === 0) continue;
+      this.#latencies.onSent(peer, this.#round, now);
+      this.#messages.push({ to: peer, message: { kind: 'heartbeat', round: this.#round, groups } });
     }
   }
 
@@ -186,7 +216,7 @@ export class MultiRaft {
   }
 
   get nextHeartbeatAt(): number {
-    return this.#nextHeartbeatAt;
+    return Math.min(this.#nextHeartbeatAt, this.#askAllAt);
   }
 
   /** The earliest monotonic time at which any group's `tick` is due. */
@@ -224,11 +254,15 @@ export class MultiRaft {
     this.lastResponder = from;
     this.#contactAtByPeer.set(from, sentAt);
     // The sampled send times are approximate, but that of the latest heartbeat round is exact.
-    const departedAt = round === this.#round ? this.#lastHeartbeatAt : sentAt;
+    const departedAt = round === this.#round ? this.#lastRoundAt : sentAt;
     if (departedAt > Number.NEGATIVE_INFINITY) this.#roundTrips_ms.set(from, now - departedAt);
     const peerTerms = new Map(strays);
     for (const group of this.#commitByLedGroup.keys())
       if (group.isLeader) group.onHeartbeatReply(from, round, sentAt, peerTerms.get(group.id) ?? null, now);
+    this.#latencies.onReply(from, round, strays.length === 0, now);
+    for (const group of this.#groupsWithOpenReads)
+      if (!group.needsHeartbeatRound(1)) this.#groupsWithOpenReads.delete(group);
+    if (this.#groupsWithOpenReads.size === 0) this.#closeReads();
   }
 
   /** The longest heartbeat interval that is safe for peers whose election timeout is shorter than this node's. */

@@ -12,7 +12,7 @@ import { configurationOf, type RaftState } from './state.js';
 import type { NodeId } from './types.js';
 
 /** Disks and links count as fast if their latency is below this fraction of `thrift_ms`. */
-const FAST_LATENCY_FRACTION = 1 / 2;
+export const FAST_LATENCY_FRACTION = 1 / 2;
 /** Deferred entries are sent once they reach this fraction of `append_bytes_max`, as batching then saves little. */
 const DEFERRED_BYTES_FRACTION = 1 / 2;
 

@@ -155,7 +155,7 @@ export interface RaftSettings {
   readonly log_cache_bytes_max: number;
   /** Delay before an unacknowledged append is resent to a peer that still answers heartbeats. */
   readonly resend_ms: number;
-  /** Maximum time for which entries are withheld from members that the majority does not need. 0 disables this. */
+  /** Maximum time for which entries and reads skip the members that the majority does not need. 0 disables this. */
   readonly thrift_ms: number;
   /** Maximum number of reads per Raft group that wait for a quorum to confirm the leader. */
   readonly reads_max: number;

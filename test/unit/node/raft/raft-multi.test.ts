@@ -82,6 +82,87 @@ class LeaderNode {
   }
 }
 
+describe('a heartbeat round that only confirms reads', () => {
+  const { thrift_ms, heartbeat_ms } = RAFT_SETTINGS;
+  let node: LeaderNode;
+  let context = 0;
+
+  const takeTargets = () => node.takeHeartbeats().map(({ to }) => to);
+  const reply = (from: string, strays?: [string, number][]) =>
+    node.replyToRound(from, node.multiRaft.nextRound - 1, strays);
+  const countConfirmed = () => node.group('a').takeOutbox().readResults.length;
+  function read(): string[] {
+    node.group('a').requestReadIndex(++context, node.multiRaft.nextRound, node.now);
+    return takeTargets();
+  }
+
+  beforeEach(() => {
+    node = new LeaderNode('n2', 'n3');
+    node.takeHeartbeats();
+    reply('n3');
+    node.advance(1);
+    reply('n2');
+  });
+
+  it('goes only to the fastest follower, whose reply confirms the read', () => {
+    expect([read(), countConfirmed()]).to.deep.equal([['n3'], 0]);
+    reply('n3');
+    expect(countConfirmed()).to.equal(1);
+    node.advance(thrift_ms);
+    expect(takeTargets()).to.deep.equal([]);
+  });
+
+  it('does not confirm a read that arrived after it was sent', () => {
+    read();
+    const round = node.multiRaft.nextRound - 1;
+    read();
+    node.replyToRound('n3', round);
+    expect(countConfirmed()).to.equal(1);
+  });
+
+  it('is followed by a round to all members after thrift_ms without a reply, and then avoids that follower', () => {
+    read();
+    expect(node.multiRaft.nextHeartbeatAt).to.equal(node.now + thrift_ms);
+    node.advance(thrift_ms);
+    expect(takeTargets()).to.deep.equal(['n2', 'n3']);
+    reply('n2');
+    expect([countConfirmed(), read()]).to.deep.equal([1, ['n2']]);
+  });
+
+  it('avoids a peer that does not follow the leader', () => {
+    read();
+    reply('n3', [['a', 1]]);
+    expect([countConfirmed(), read()]).to.deep.equal([0, ['n2']]);
+  });
+
+  it('does not postpone the regular heartbeats', () => {
+    const targets = Array.from({ length: heartbeat_ms - 1 }, () => {
+      node.advance(1);
+      const asked = read();
+      for (const id of asked) reply(id);
+      return asked.length;
+    });
+    expect(targets).to.deep.equal([...new Array(heartbeat_ms - 2).fill(1), 2]);
+  });
+
+  it('goes to the follower that forwarded the read, which needs the commit index', () => {
+    node.receive('n2', { kind: 'read_index', group: 'a', term: 1, context: 1 });
+    expect(takeTargets()).to.deep.equal(['n2']);
+  });
+
+  it('goes to all members if no follower is fast', () => {
+    node.advance(heartbeat_ms);
+    takeTargets();
+    node.advance(thrift_ms);
+    expect(read()).to.deep.equal(['n2', 'n3']);
+  });
+
+  it('goes to all members during a membership change', () => {
+    node.group('a').setTargetMembers({ voters: ['n1', 'n2', 'n3', 'n4'], learners: [] }, node.now);
+    expect(read()).to.deep.equal(['n2', 'n3']);
+  });
+});
+
 describe('heartbeats shared by Raft groups', () => {
   it('sends one message per peer and round for all groups that the node leads', () => {
     const sent = new LeaderNode('n2', 'n3').takeHeartbeats();
