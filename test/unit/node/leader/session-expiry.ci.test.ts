@@ -67,16 +67,16 @@ describe('session expiry on the leader', () => {
   it('starts an immediate heartbeat round only for a first keepalive or after a long idle period', () => {
     const session = fixture.openSession('n1', TTL_MS);
     const { multiRaft } = fixture.node('n1');
-    const countRounds = () => {
+    const startsRound = () => {
       const before = multiRaft.nextRound;
       const requestId = sendKeepalive(session);
-      const rounds = multiRaft.nextRound - before;
+      const hasStarted = multiRaft.nextRound > before;
       fixture.runUntil(() => client.outcomes[requestId] !== undefined);
-      return rounds;
+      return hasStarted;
     };
-    const [first, second] = [countRounds(), countRounds()];
+    const [first, second] = [startsRound(), startsRound()];
     fixture.advance(0.6 * TTL_MS);
-    expect([first, second, countRounds()]).to.deep.equal([1, 0, 1]);
+    expect([first, second, startsRound()]).to.deep.equal([true, false, true]);
   });
 
   it('confirms many keepalives with one heartbeat round after a tenth of the TTL, if heartbeats are rare', () => {

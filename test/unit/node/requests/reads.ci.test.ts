@@ -2,6 +2,7 @@
  * Tests client reads on a node: each is served once its read index is confirmed, or fails with an accurate error code.
  */
 import { expect } from 'chai';
+import { DEFAULT_RAFT_SETTINGS } from '../../../../node/raft/types.js';
 import { WorkBudget } from '../../../../node/requests/work-budget.js';
 import type { ErrorCode } from '../../../../protocol/errors.js';
 import { OPERATIONS } from '../../../../protocol/schema/operations.js';
@@ -121,6 +122,8 @@ describe('client reads on a node', () => {
     for (const id of ['n2', 'n3']) fixture.unreachableReplicas.add(`${id}/s0`);
     const submitted = submitRead();
     fixture.runUntilIdle();
+    // The leader asks the other follower after this time.
+    fixture.advance(DEFAULT_RAFT_SETTINGS.thrift_ms);
     fixture.unreachableReplicas.clear();
     raft.transferLeadership('n2', fixture.now);
     fixture.runUntil(() => raft.leader === 'n2');
