@@ -370,7 +370,7 @@ describe('coherent cache', () => {
     const stale: number[] = [];
     for (let i = 0; i < 50; i++) {
       await set('city', 'Balikpapan', 'n1');
-      cache.get('city').then((value) => known.set('city', value));
+      void cache.get('city').then((value) => known.set('city', value));
       await cluster.advance(i / 10);
       await set('city', 'Samarinda', 'n2');
       await cluster.advance(50);

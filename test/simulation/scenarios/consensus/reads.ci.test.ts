@@ -130,7 +130,7 @@ describe('linearizable reads', () => {
     const before = load.acknowledged.length;
     let response: unknown;
     const read = reader.queue().size({ node: 'n1', timeout_ms: 20_000 });
-    read.then((size) => {
+    void read.then((size) => {
       response = size;
     });
     await waitForLeader(cluster, 's0', 'n1');
@@ -161,7 +161,7 @@ describe('linearizable reads', () => {
     for (const id of ['n2', 'n3']) cluster.disk(id).faults.slow({ operation: 'sync', ms: 300 });
     let response: number | undefined;
     const read = reader.queue().size({ node: leader });
-    read.then((size) => {
+    void read.then((size) => {
       response = size;
     });
     await cluster.advance(250);

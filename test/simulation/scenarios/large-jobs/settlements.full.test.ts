@@ -39,7 +39,7 @@ describe('a slow upload', () => {
   /** Returns the bodies that another client receives from now on. */
   function watchRedeliveries(): unknown[] {
     const bodies: unknown[] = [];
-    other.queue('jobs').work((body) => void bodies.push(body), { signals: false });
+    void other.queue('jobs').work((body) => void bodies.push(body), { signals: false });
     return bodies;
   }
 

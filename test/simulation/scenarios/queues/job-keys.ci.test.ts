@@ -52,7 +52,7 @@ describe('jobs with keys and retention', () => {
     const produced = await run(Promise.all(Array.from({ length: 1030 }, (_, i) => jobs.produce(i))));
     const results = Promise.all(produced.map((job) => jobs.awaitResult(job)));
     await cluster.advance(1000);
-    jobs.work(async (body) => body, { ...QUIET, concurrency: 100 });
+    void jobs.work(async (body) => body, { ...QUIET, concurrency: 100 });
     expect((await run(results)).at(-1)).to.equal(1029);
   });
 

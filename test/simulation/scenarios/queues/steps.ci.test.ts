@@ -351,7 +351,7 @@ describe('durable sleeps', () => {
       await task.sleep('wait', HOUR_MS);
       trace.push('woke');
     };
-    jobs.work(handler, { signals: false, limit_ms: 1000, onFailure() {} });
+    void jobs.work(handler, { signals: false, limit_ms: 1000, onFailure() {} });
     await cluster.advance(2000);
     expect([trace, (await getJob(id))?.deliveries]).to.deep.equal([[], 2]);
   });

@@ -64,7 +64,7 @@ describe("a worker's handle", () => {
   describe('as a promise', () => {
     it('is a native promise that resolves with the counters after the shutdown', async () => {
       await produce(2);
-      start(() => {});
+      void start(() => {});
       expect(Object.getPrototypeOf(worker)).to.equal(Promise.prototype);
       await cluster.until(() => worker.progress.done === 2, STEP_TIMEOUT_MS);
       const progress = { running: 0, done: 2, failed: 0 };
@@ -72,7 +72,7 @@ describe("a worker's handle", () => {
     });
 
     it('rejects for an invalid option, and is then closed', async () => {
-      start(blockingHandler, { concurrency: 0 });
+      void start(blockingHandler, { concurrency: 0 });
       for (const promise of [worker, worker.ready])
         expect((await expectFailure(cluster, promise)).code).to.equal('INVALID');
       await Promise.all([worker.pause(), worker.close()]);
@@ -127,7 +127,7 @@ describe("a worker's handle", () => {
 
     it('returns prefetched jobs immediately and without a failure, and waits for the running handler', async () => {
       await produce(3);
-      start(blockingHandler, { prefetch: 5 });
+      void start(blockingHandler, { prefetch: 5 });
       await untilStarted(1);
       const pausing = worker.pause();
       await cluster.advance(100);
@@ -140,14 +140,14 @@ describe("a worker's handle", () => {
 
     it('returns the rest of a batch if its first handler pauses the worker', async () => {
       await produce(3);
-      start(() => worker.pause(), { concurrency: 3 });
+      void start(() => worker.pause(), { concurrency: 3 });
       await cluster.until(() => worker.state === 'paused', STEP_TIMEOUT_MS);
       expect(await attempts()).to.deep.equal(['ready,1,0', 'ready,1,0']);
     });
 
     it('resolves a pending pause at resume', async () => {
       await produce(1);
-      start();
+      void start();
       await untilStarted(1);
       const pausing = worker.pause();
       worker.resume();
@@ -170,7 +170,7 @@ describe("a worker's handle", () => {
   describe('concurrency', () => {
     it('starts more handlers when raised, and lets the surplus finish when lowered', async () => {
       await produce(8);
-      start();
+      void start();
       await untilStarted(1);
       worker.concurrency = 3;
       await untilStarted(3);
@@ -191,7 +191,7 @@ describe("a worker's handle", () => {
     });
 
     it('rejects an invalid value and keeps the previous one', () => {
-      start(blockingHandler, { concurrency: 2 });
+      void start(blockingHandler, { concurrency: 2 });
       for (const concurrency of [0, 1.5, 1001, '3', undefined])
         expect(() => Object.assign(worker, { concurrency })).to.throw('must be an integer from 1 to 1000');
       expect(worker.concurrency).to.equal(2);
@@ -201,7 +201,7 @@ describe("a worker's handle", () => {
   describe('close', () => {
     it('lets a later call shorten the drain, which requeues the job without a failure', async () => {
       await produce(1);
-      start();
+      void start();
       await untilStarted(1);
       const closing = worker.close({ drain_ms: 3_600_000 });
       await cluster.advance(100);
@@ -240,7 +240,7 @@ describe("a worker's handle", () => {
             await worker[method]();
             hasReturned = true;
           };
-          start(handler, { concurrency: 2, limit_ms });
+          void start(handler, { concurrency: 2, limit_ms });
           await cluster.advance(200);
           expect(hasReturned).to.equal(false);
           await finish(started[0]);
@@ -250,7 +250,7 @@ describe("a worker's handle", () => {
     it('makes a close() that the handler does not await wait for that handler', async () => {
       await produce(1);
       let doneAtClose: number | undefined;
-      start(async () => {
+      void start(async () => {
         void worker.close().then(({ done }) => (doneAtClose = done));
         await sleep(50);
       });
@@ -264,7 +264,7 @@ describe("a worker's handle", () => {
       const other = start();
       await untilStarted(1);
       await produce(1);
-      start(() => other.close());
+      void start(() => other.close());
       await cluster.advance(200);
       expect([other.state, worker.progress.running]).to.deep.equal(['closing', 1]);
       await finish(started[0]);

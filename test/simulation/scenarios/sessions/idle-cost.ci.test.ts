@@ -151,7 +151,7 @@ describe('the cost of waiting', () => {
     for (const options of [{}, { concurrency: 5 }, { prefetch: 16 }])
       it(`is zero with the options ${JSON.stringify(options)}, and a job then runs on its first delivery`, async () => {
         const deliveries: number[] = [];
-        many((name) =>
+        void many((name) =>
           client.queue(name).work((_, task) => void deliveries.push(task.deliveries), { signals: false, ...options }),
         );
         await cluster.advance(PREFETCH_TIMES_MS.longPoll);
