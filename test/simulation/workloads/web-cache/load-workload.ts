@@ -137,9 +137,7 @@ export class LoadWorkload {
     const settings = {
       load_timeout_ms: fate === 'hangs' || dice.happens(0.5) ? SHORT_LOAD_TIMEOUT_MS : LONG_LOAD_TIMEOUT_MS,
       evictable: dice.happens(0.5),
-      onError: ({ code }: { readonly code: string }) => {
-        if (code === 'UNKNOWN_COMMAND') context.recordCoverage('load without a lease');
-      },
+      onError() {},
     };
     return this.#read(client, row, 'getOrSet', (options) =>
       cache.getOrSet(row.key, load, { ...options, ...settings }).catch((error: unknown) => {

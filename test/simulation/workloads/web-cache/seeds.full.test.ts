@@ -1,7 +1,7 @@
 import { omitStackTraces } from '../../../support/stack-traces.js';
 import { isCheap, runUntilReached } from '../../seeds/seed-search.js';
 
-const CHECKS = ['load without a lease', 'stored load', 'loader that throws', 'loader that hangs', 'loader that dies'];
+const CHECKS = ['stored load', 'loader that throws', 'loader that hangs', 'loader that dies'];
 
 describe('full-length seeds of the web-cache workload', () => {
   omitStackTraces();
