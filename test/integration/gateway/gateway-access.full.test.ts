@@ -253,9 +253,9 @@ describe('access to the HTTP gateway', function () {
     while (sockets.length < GATEWAY_LIMITS.connections_max) {
       const socket = connect(Number(new URL(gateway.url).port), '127.0.0.1');
       sockets.push(socket);
-      // The response proves that the gateway has accepted the connection. The next request keeps it from being idle.
-      socket.write('GET /v1/health/live HTTP/1.1\r\nHost: localhost\r\n\r\nGET ');
-      await once(socket, 'data');
+      // An unfinished request keeps the connection from being idle. The gateway accepts connections in their order.
+      socket.write('GET ');
+      await once(socket, 'connect');
     }
     const wasServed = await isServed();
     for (const socket of sockets) socket.destroy();

@@ -10,6 +10,7 @@ import { type AccessLog, redactPath } from './access-log.js';
 import { continueOnRead, discardBody, stringify } from './bodies.js';
 import { createBrowserGuard, PROTECTIVE_HEADERS } from './browser-guard.js';
 import { Dispatcher, type DispatcherSettings } from './dispatcher.js';
+import { trackIdleConnections } from './idle-connections.js';
 import { GATEWAY_LIMITS } from './limits.js';
 import { addMonitoring } from './monitoring.js';
 import { describeProbe, describeRoute, serveOpenApi } from './openapi.js';
@@ -130,9 +131,8 @@ function createApp({ certificate, log }: GatewaySettings): FastifyInstance {
   let dropLoggedAt_ms = Number.NEGATIVE_INFINITY;
   app.server.maxConnections = connections_max;
   // Idle connections must not lock out renewals and probes.
-  app.server.on('connection', () =>
-    app.server.getConnections((_, count) => count >= connections_max && app.server.closeIdleConnections()),
-  );
+  const closeIdle = trackIdleConnections(app.server);
+  app.server.on('connection', () => app.server.getConnections((_, count) => count >= connections_max && closeIdle()));
   app.server.on('drop', () => {
     if (performance.now() - dropLoggedAt_ms < DROP_LOG_INTERVAL_MS) return;
     dropLoggedAt_ms = performance.now();
