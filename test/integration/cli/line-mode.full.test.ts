@@ -154,15 +154,13 @@ describe('line mode with a cluster', () => {
     expect(Object.keys(first ?? {}).join(' ')).to.equal('command ok result error node group term index ms');
   });
 
-  it('round-trips bytes, objects and long strings, and rejects an oversized input line', async () => {
+  it('round-trips bytes, objects and long strings, and ends the input at an oversized line', async () => {
     const long = 'x'.repeat(900_000);
     const values = ['hex:00ff', '{a: [1, null], "b c": true}', '"5"', `"${long}"`];
     const input = [
       ...values.map((value) => `enqueue(${value})`),
       ...values.map(() => 'dequeue'),
       `enqueue ${'y'.repeat(2 << 20)}`,
-      'dequeue',
-      'exit',
       'size',
     ];
     await using cluster = await startTestCluster({ nodes: 1 });
@@ -174,27 +172,9 @@ describe('line mode with a cluster', () => {
       '5',
       long,
       null,
-      null,
-      null,
     ]);
-    expect(results.map((reply) => reply.error?.code ?? null)).to.deep.equal([
-      null,
-      null,
-      null,
-      null,
-      'USAGE',
-      null,
-      null,
-    ]);
-    expect(results.map((reply) => reply.found)).to.deep.equal([
-      undefined,
-      undefined,
-      undefined,
-      undefined,
-      undefined,
-      false,
-      undefined,
-    ]);
+    expect(results.map((reply) => reply.error?.code ?? null)).to.deep.equal([null, null, null, null, 'USAGE']);
+    expect(await (await cluster.connect()).queue().size()).to.equal(0);
     expect(code).to.equal(2);
   });
 
