@@ -64,7 +64,7 @@ describe('the browser in a pseudo-terminal', function () {
     await press(BROWSE, /▸ billing .*\n.* mail +200 +0 +0 +0 +1!/);
     await press(DOWN, /▸ mail/);
     await press(ENTER, /\[all 201\].* dead 1/);
-    await press(LEFT, /\[completed\]/);
+    await press(LEFT, /\[completed 0\]/);
     await press(LEFT, /\[dead 1\].*\n.*\n.*ada@example.com.* mailbox is full/);
     await press(ENTER, /Error: mailbox is full.*\n.* at sendMail .*"to": "ada@example.com".* r retry/s);
     await press('r', /retry job 1 of queue mail\?/);
@@ -88,7 +88,7 @@ describe('the browser in a pseudo-terminal', function () {
       await openTerminal(columns, rows);
       await press(BROWSE, /▸ mail/);
       await press(ENTER, /\[all 7\]/);
-      await press(LEFT, /\[completed\]/);
+      await press(LEFT, /\[completed 0\]/);
       await press(LEFT, /\[dead 7\].*▸ +4 /s);
       for (let count = 1; count <= 5; count++) await press('m', new RegExp(`${count} marked`));
       await press('r', /retry 5 jobs of queue mail\? This cannot be undone/);
@@ -138,7 +138,7 @@ describe('the browser in a pseudo-terminal', function () {
     try {
       await openTerminal(120, 40);
       await press(BROWSE, /▸ mail/);
-      await press(ENTER, /taken +welcome +user-7 +ada/);
+      await press(ENTER, /taken +welcome +user-7 +running \S+ +ada/);
       await press(
         ENTER,
         /name +welcome.*key +user-7.*worker +shop \(session \d+\).*created +2.*started +2.*"render": "html".*connecting to smtp/s,

@@ -5,6 +5,7 @@ import type { Cluster } from '../../../protocol/client/index.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { fromPairs } from '../../../protocol/schema/primitives/named-values.js';
+import { EVENT_ROW } from '../../../protocol/schema/services/queues/queue-events.js';
 import { heapFlags } from '../../../tui/supervisor/node-process.js';
 import { MIB } from '../../soak/measurements.js';
 import { PeakUsage } from '../../soak/peak-usage.js';
@@ -54,7 +55,8 @@ describe('memory_budget', function () {
     await cluster.start();
     for (const queue of QUEUE_NAMES) {
       const { value } = await client.read('queue.follow', [['after', 0]], { queue });
-      expect(fromPairs(value as ResultOf<'queue.follow'>).events?.[0]?.[3]).to.deep.equal(JOB_RESULT);
+      const { events = [] } = fromPairs(value as ResultOf<'queue.follow'>);
+      expect(events.map(EVENT_ROW.toFields)[0]?.value).to.deep.equal(JOB_RESULT);
     }
     expect(memory.max, `${memory}`).to.be.below(BUDGET_BYTES + MEMORY_OVERHEAD_BYTES);
   });
