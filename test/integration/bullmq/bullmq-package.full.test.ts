@@ -19,7 +19,7 @@ import { ChildProgram } from '../../support/processes/program.js';
 
 const ROOT = projectRoot();
 const PACKAGES = ['concord', 'concord-client'];
-/** Makes `require` load the CommonJS build, as Jest and Node.js 22.2 do. */
+/** Makes `require` load the CommonJS build, as Jest does. */
 const WITHOUT_REQUIRE_OF_MODULES = process.features.require_module ? ['--no-experimental-require-module'] : [];
 const EXAMPLE_OUTPUT = 'Hello, Ada (attempt 1)\nHello, Grace (attempt 2)\nHello, Linus (attempt 1)\n';
 

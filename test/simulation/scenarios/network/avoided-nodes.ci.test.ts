@@ -59,9 +59,9 @@ describe('a client whose first node is avoided', () => {
 
   for (const size of [5, 70_000])
     it(`transfers files of ${size} bytes at the other nodes, until the node is usable again`, async () => {
-      // A chunk goes to the node whose data connection opens first.
-      const { writes, reads } = await nodesUsedForFiles(Buffer.alloc(size, 1));
-      expect([writes.filter((node) => node !== 'n3'), reads]).to.deep.equal([['n2'], ['n2', 'n3']]);
+      // The first chunk goes to the node whose data connection opens first.
+      await nodesUsedForFiles(Buffer.alloc(size, 3));
+      expect(await nodesUsedForFiles(Buffer.alloc(size, 1))).to.deep.equal({ writes: ['n2'], reads: ['n2', 'n3'] });
       await setDrained('n1', false);
       expect(await nodesUsedForFiles(Buffer.alloc(size, 2))).to.deep.equal({
         writes: ['n1'],

@@ -67,16 +67,19 @@ describe('session expiry on the leader', () => {
   it('starts an immediate heartbeat round only for a first keepalive or after a long idle period', () => {
     const session = fixture.openSession('n1', TTL_MS);
     const { multiRaft } = fixture.node('n1');
-    const startsRound = () => {
+    const countRounds = () => {
       const before = multiRaft.nextRound;
       const requestId = sendKeepalive(session);
-      const hasStarted = multiRaft.nextRound > before;
+      const rounds = multiRaft.nextRound - before;
       fixture.runUntil(() => client.outcomes[requestId] !== undefined);
-      return hasStarted;
+      return rounds;
     };
-    const [first, second] = [startsRound(), startsRound()];
+    const [first, second] = [countRounds(), countRounds()];
     fixture.advance(0.6 * TTL_MS);
-    expect([first, second, startsRound()]).to.deep.equal([true, false, true]);
+    // A keepalive's round does not replace a regular one, so let that pass first.
+    const { nextRound } = multiRaft;
+    fixture.runUntil(() => multiRaft.nextRound > nextRound);
+    expect([first, second, countRounds()]).to.deep.equal([1, 0, 1]);
   });
 
   it('confirms many keepalives with one heartbeat round after a tenth of the TTL, if heartbeats are rare', () => {
