@@ -25,6 +25,9 @@ defineTags('text', 0xd9, [1, 2, 4]);
 defineTags('array', 0xdc, [2, 4]);
 defineTags('map', 0xde, [2, 4]);
 
+/** For each tag byte below 0xc0, the length of the map, array or string that the tag itself contains. */
+const FIXED_LENGTHS = Uint8Array.from({ length: 0xc0 }, (_, tag) => tag & (tag < 0xa0 ? 0x0f : 0x1f));
+
 const TRUE_TAG = 0xc3;
 const UINT64_TAG = 0xcf;
 const INT64_TAG = 0xd3;
@@ -35,7 +38,10 @@ const DATE_MS_MAX = 8.64e15;
 const EXACT_VALUE_DEPTH_MAX = 500;
 const EMPTY_BUFFER = Buffer.alloc(0);
 
-/** Reads one input at a time and is reusable. All methods except `decode` throw FieldError for unexpected input. */
+/**
+ * Reads one input at a time and is reusable. All methods except `decode` throw FieldError for unexpected input. The
+ * methods for numbers and lengths read their bytes themselves, because a call costs more than that until V8 inlines it.
+ */
 export class MsgpackReader {
   readonly #subject: string;
   #bytes: Buffer = EMPTY_BUFFER;
@@ -88,14 +94,17 @@ export class MsgpackReader {
 
   /** Reads a number. Returns NaN if the item is of another kind. */
   number(): number {
-    const tag = this.#readByte();
+    if (this.#offset >= this.#end) throw this.#truncatedError();
+    const tag = this.#bytes[this.#offset++] as number;
     return tag < 0x80 ? tag : this.#readNumber(tag);
   }
 
   /** Reads an item's header and returns its length in bytes or elements; -1 if the item is of another kind. */
   length(kind: 'text' | 'bytes' | 'array'): number {
-    const tag = this.#readByte();
-    return TAG_KINDS[tag] === kind ? this.#readLength(tag) : -1;
+    if (this.#offset >= this.#end) throw this.#truncatedError();
+    const tag = this.#bytes[this.#offset++] as number;
+    if (TAG_KINDS[tag] !== kind) return -1;
+    return tag < 0xc0 ? (FIXED_LENGTHS[tag] as number) : this.#readUnsigned(TAG_WIDTHS[tag] as number);
   }
 
   /** Skips `length` bytes and returns the offset of the first skipped byte. */
@@ -146,7 +155,7 @@ export class MsgpackReader {
   view(max: number): Buffer {
     const length = this.length('bytes');
     if (length < 0 || length > max) throw this.#expectedError(`bytes up to ${max}`);
-    return this.#readView(length);
+    return this.#bytes.subarray(this.skip(length), this.#offset);
   }
 
   /** Reads a binary without copying it, and checks that it is the last item of the input. */
@@ -296,7 +305,9 @@ export class MsgpackReader {
   }
 
   #readUnsigned(width: number): number {
-    const offset = this.skip(width);
+    const offset = this.#offset;
+    if (width > this.#end - offset) throw this.#truncatedError();
+    this.#offset = offset + width;
     const bytes = this.#bytes;
     let value = bytes[offset] as number;
     for (let i = 1; i < width; i++) value = (value << 8) | (bytes[offset + i] as number);
@@ -304,7 +315,7 @@ export class MsgpackReader {
   }
 
   #readLength(tag: number): number {
-    return tag < 0xc0 ? tag & (tag < 0xa0 ? 0x0f : 0x1f) : this.#readUnsigned(TAG_WIDTHS[tag] as number);
+    return tag < 0xc0 ? (FIXED_LENGTHS[tag] as number) : this.#readUnsigned(TAG_WIDTHS[tag] as number);
   }
 
   #readNumber(tag: number): number {
@@ -375,13 +386,10 @@ function internAscii(bytes: Buffer, start: number, end: number): string | undefi
   if (bits >= 0x80) return undefined;
   const slot = (hash ^ (hash >>> 12)) & (INTERNED_STRINGS_MAX - 1);
   const cached = internedStrings[slot] as string;
-  if (cached.length === length && equalsAscii(cached, bytes, start)) return cached;
+  let isEqual = cached.length === length;
+  for (let i = 0; isEqual && i < length; i++) isEqual = cached.charCodeAt(i) === bytes[start + i];
+  if (isEqual) return cached;
   const value = bytes.toString('latin1', start, end);
   internedStrings[slot] = value;
   return value;
-}
-
-function equalsAscii(text: string, bytes: Buffer, start: number): boolean {
-  for (let i = 0; i < text.length; i++) if (text.charCodeAt(i) !== bytes[start + i]) return false;
-  return true;
 }

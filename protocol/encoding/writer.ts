@@ -70,7 +70,7 @@ export class MsgpackWriter {
   uint(value: number): this {
     if (value < 0) throw new RangeError('expected an unsigned integer');
     if (value < 0x80) return this.#writeTag(value);
-    if (value < 0x100) return this.#tag8(0xcc, value);
+    if (value < 0x100) return this.#writeTag(0xcc, value, 1);
     return value <= 0xffff_ffff ? this.#tag16or32(0xcd, value) : this.#writeFloat64(value);
   }
 
@@ -78,8 +78,8 @@ export class MsgpackWriter {
     if (value >>> 0 === value) return this.uint(value);
     if ((value | 0) !== value) return this.#writeFloat64(value);
     if (value >= -0x20) return this.#writeTag(value);
-    if (value >= -0x80) return this.#tag8(0xd0, value);
-    return value >= -0x8000 ? this.#tag16(0xd1, value) : this.#writeTag(0xd2).#writeLow32(value);
+    if (value >= -0x80) return this.#writeTag(0xd0, value, 1);
+    return value >= -0x8000 ? this.#writeTag(0xd1, value, 2) : this.#writeTag(0xd2, value, 4);
   }
 
   /** Writes a string. An unpaired surrogate, which UTF-8 cannot represent, becomes U+FFFD. */
@@ -113,7 +113,7 @@ export class MsgpackWriter {
 
   bytesHeader(length: number): this {
     // For exactly 255 bytes, msgpack-lite uses the 16-bit header, and this writer must match it.
-    return length < 0xff ? this.#tag8(0xc4, length) : this.#tag16or32(0xc5, length);
+    return length < 0xff ? this.#writeTag(0xc4, length, 1) : this.#tag16or32(0xc5, length);
   }
 
   /** Writes the header of an array. The caller must write `count` items next. */
@@ -140,9 +140,9 @@ export class MsgpackWriter {
     const seconds = Math.floor(ms / 1000);
     const nanoseconds = (ms - seconds * 1000) * 1_000_000;
     const high = Math.floor(seconds / 2 ** 32);
-    if (high === 0 && nanoseconds === 0) this.#tag8(0xd6, TIMESTAMP_TYPE);
-    else if (high >= 0 && high < 4) this.#tag8(0xd7, TIMESTAMP_TYPE).#writeLow32(nanoseconds * 4 + high);
-    else this.#tag8(0xc7, 12).#writeTag(TIMESTAMP_TYPE).#writeLow32(nanoseconds).#writeLow32(high);
+    if (high === 0 && nanoseconds === 0) this.#writeTag(0xd6, TIMESTAMP_TYPE, 1);
+    else if (high >= 0 && high < 4) this.#writeTag(0xd7, TIMESTAMP_TYPE, 1).#writeLow32(nanoseconds * 4 + high);
+    else this.#writeTag(0xc7, 12, 1).#writeTag(TIMESTAMP_TYPE).#writeLow32(nanoseconds).#writeLow32(high);
     return this.#writeLow32(seconds);
   }
 
@@ -187,7 +187,7 @@ export class MsgpackWriter {
 
   #writeUtf8(text: string, length: number): this {
     if (length <= FIXSTR_MAX) this.#writeTag(0xa0 + length);
-    else if (length < 0x100) this.#tag8(0xd9, length);
+    else if (length < 0x100) this.#writeTag(0xd9, length, 1);
     else this.#tag16or32(0xda, length);
     this.#offset += this.#reserve(length).write(text, this.#offset, length, length === text.length ? 'latin1' : 'utf8');
     return this;
@@ -198,25 +198,19 @@ export class MsgpackWriter {
     return this;
   }
 
-  #writeTag(tag: number): this {
-    this.#reserve(1)[this.#offset++] = tag;
+  /** Writes a tag, and then the lowest `width` bytes of `value`, at most 4. */
+  #writeTag(tag: number, value = 0, width = 0): this {
+    let offset = this.#offset;
+    const buffer = offset + width < this.#buffer.length ? this.#buffer : this.#grow(1 + width);
+    buffer[offset++] = tag;
+    for (let shift = 8 * (width - 1); shift >= 0; shift -= 8) buffer[offset++] = value >> shift;
+    this.#offset = offset;
     return this;
-  }
-
-  #tag8(tag: number, value: number): this {
-    const buffer = this.#reserve(2);
-    buffer[this.#offset++] = tag;
-    buffer[this.#offset++] = value;
-    return this;
-  }
-
-  #tag16(tag: number, value: number): this {
-    return this.#tag8(tag, value >> 8).#writeTag(value);
   }
 
   /** The tag of each 32-bit encoding is the tag of the 16-bit encoding plus 1. */
   #tag16or32(tag16: number, value: number): this {
-    return value < 0x1_0000 ? this.#tag16(tag16, value) : this.#writeTag(tag16 + 1).#writeLow32(value);
+    return value < 0x1_0000 ? this.#writeTag(tag16, value, 2) : this.#writeTag(tag16 + 1, value, 4);
   }
 
   #writeLow32(value: number): this {

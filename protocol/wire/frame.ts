@@ -93,15 +93,9 @@ export class FrameDecoder {
 
   #readHeader(chunk: Buffer, start: number): number {
     let offset = start;
-    if (this.#headerBytes === 0 && chunk.length - offset >= FRAME_HEADER_BYTES) {
-      this.#declaredBodyBytes = chunk.readUInt32BE(offset);
-      this.#headerBytes = FRAME_HEADER_BYTES;
-      offset += FRAME_HEADER_BYTES;
-    } else {
-      this.#declaredBodyBytes = this.#declaredBodyBytes * 256 + (chunk[offset] ?? 0);
-      this.#headerBytes++;
-      offset++;
-      if (this.#headerBytes < FRAME_HEADER_BYTES) return offset;
+    for (; this.#headerBytes < FRAME_HEADER_BYTES; this.#headerBytes++) {
+      if (offset === chunk.length) return offset;
+      this.#declaredBodyBytes = this.#declaredBodyBytes * 256 + (chunk[offset++] as number);
     }
     if (this.#declaredBodyBytes === 0) this.#error = new ConcordError('BAD_FRAME', 'invalid frame: its length is 0');
     if (this.#declaredBodyBytes > this.limit)
@@ -172,7 +166,7 @@ export class FrameWriter {
   end(end: number): void {
     const length = end - this.position;
     checkLength(length);
-    this.#buffer?.writeUInt32BE(length, this.#usedBytes);
+    writeHeader(this.#buffer as Buffer, this.#usedBytes, length);
     this.#usedBytes = end;
   }
 
@@ -189,7 +183,7 @@ export class FrameWriter {
     }
     const target = this.#reserve(FRAME_HEADER_BYTES + before.length);
     const end = this.position + before.copy(target, this.position);
-    target.writeUInt32BE(length, this.#usedBytes);
+    writeHeader(target, this.#usedBytes, length);
     this.#parts.push(target.subarray(0, end), middle);
     this.#partBytes += end + middle.length;
     this.#buffer = null;
@@ -259,6 +253,11 @@ function allocateBuffer(bytes: number): Buffer {
   if (bytes === INITIAL_CAPACITY_BYTES_MIN) return Buffer.allocUnsafeSlow(bytes);
   const index = bytes < POOLED_BUFFER_BYTES_MIN ? -1 : bufferPool.findLastIndex(({ length }) => length >= bytes);
   return index < 0 ? Buffer.allocUnsafe(bytes) : (bufferPool.splice(index, 1)[0] as Buffer);
+}
+
+/** `writeUInt32BE` makes five further calls to validate what `begin` and `checkLength` have established. */
+function writeHeader(buffer: Buffer, offset: number, length: number): void {
+  for (let i = 0; i < FRAME_HEADER_BYTES; i++) buffer[offset + i] = length >>> (24 - 8 * i);
 }
 
 function checkLength(length: number): void {
