@@ -1,5 +1,5 @@
 /** Raft configurations as log entries. Each is alone in its entry batch, so larger batches need no inspection. */
-import { type EntryBatch, EntryBatchError, firstEntry } from './entry-batch.js';
+import { type EntryBatch, EntryBatchError, findSolePayload } from './entry-batch.js';
 import { CONFIGURATION_ENTRY, type Configuration } from './types.js';
 
 export function encodeConfiguration(configuration: Configuration): Buffer {
@@ -8,9 +8,8 @@ export function encodeConfiguration(configuration: Configuration): Buffer {
 
 /** Null if the entry batch has no configuration or is not in memory. @throws EntryBatchError if it is malformed */
 export function readConfiguration(batch: EntryBatch): Configuration | null {
-  if (batch.count !== 1 || batch.bytes === null) return null;
-  const entry = firstEntry(batch.bytes);
-  return entry[0] === CONFIGURATION_ENTRY ? decodeConfiguration(entry.subarray(1)) : null;
+  const payload = findSolePayload(batch, CONFIGURATION_ENTRY);
+  return payload === undefined ? null : decodeConfiguration(payload);
 }
 
 /** @throws EntryBatchError if the payload is malformed */

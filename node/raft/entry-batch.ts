@@ -6,6 +6,7 @@
  *   u16 entry version · u32 count · count x u32 entry length · the entries, each u8 kind and payload
  */
 import { allocateBatch, hasOwnAllocation } from './batch-memory.js';
+import { readUint, writeUint } from './big-endian.js';
 import type { GroupId, Proposal } from './types.js';
 
 /** An entry batch can be in memory (`bytes`), on disk (`location`) or both. Only the log that owns it changes it. */
@@ -68,13 +69,13 @@ export function encodeEntryBatch(
   bytes[0] = BATCH_FORMAT;
   bytes[1] = group.length;
   for (let i = 0; i < group.length; i++) bytes[2 + i] = group.charCodeAt(i);
-  bytes.writeUIntBE(term, fieldsAt + TERM_OFFSET, 6);
-  bytes.writeUIntBE(first, fieldsAt + FIRST_INDEX_OFFSET, 6);
-  bytes.writeUIntBE(time, fieldsAt + TIME_OFFSET, 6);
-  bytes.writeUInt16BE(batchVersion, fieldsAt + VERSION_OFFSET);
-  bytes.writeUInt32BE(count, fieldsAt + COUNT_OFFSET);
+  writeUint(bytes, term, fieldsAt + TERM_OFFSET, 6);
+  writeUint(bytes, first, fieldsAt + FIRST_INDEX_OFFSET, 6);
+  writeUint(bytes, time, fieldsAt + TIME_OFFSET, 6);
+  writeUint(bytes, batchVersion, fieldsAt + VERSION_OFFSET, 2);
+  writeUint(bytes, count, fieldsAt + COUNT_OFFSET, 4);
   let offset = fieldsAt + LENGTHS_OFFSET;
-  for (const entry of entries) offset = bytes.writeUInt32BE(1 + entry.payload.length, offset);
+  for (const entry of entries) offset = writeUint(bytes, 1 + entry.payload.length, offset, 4);
   for (const entry of entries) {
     bytes[offset++] = entry.kind;
     bytes.set(entry.payload, offset);
@@ -94,11 +95,11 @@ export function decodeEntryBatch(bytes: Buffer): EntryBatch {
   // For a name of two or three bytes, a loop is faster than a native call.
   let group = '';
   for (let i = 2; i < fieldsAt; i++) group += String.fromCharCode(bytes[i] as number);
-  const term = bytes.readUIntBE(fieldsAt + TERM_OFFSET, 6);
-  const first = bytes.readUIntBE(fieldsAt + FIRST_INDEX_OFFSET, 6);
-  const time = bytes.readUIntBE(fieldsAt + TIME_OFFSET, 6);
-  const version = bytes.readUInt16BE(fieldsAt + VERSION_OFFSET);
-  const count = bytes.readUInt32BE(fieldsAt + COUNT_OFFSET);
+  const term = readUint(bytes, fieldsAt + TERM_OFFSET, 6);
+  const first = readUint(bytes, fieldsAt + FIRST_INDEX_OFFSET, 6);
+  const time = readUint(bytes, fieldsAt + TIME_OFFSET, 6);
+  const version = readUint(bytes, fieldsAt + VERSION_OFFSET, 2);
+  const count = readUint(bytes, fieldsAt + COUNT_OFFSET, 4);
   if (version > NEWEST_ENTRY_VERSION)
     throw new EntryBatchError(`log entries of version ${version} are not supported; run a newer version of Concord`);
   if (count === 0 || first === 0 || term === 0)
@@ -107,7 +108,7 @@ export function decodeEntryBatch(bytes: Buffer): EntryBatch {
     throw new EntryBatchError('the entry batch claims more entries than fit in it');
   let end = offset + 4 * count;
   for (let i = 0; i < count; i++, offset += 4) {
-    const length = bytes.readUInt32BE(offset);
+    const length = readUint(bytes, offset, 4);
     if (length === 0) throw new EntryBatchError('the entry batch contains an empty entry');
     end += length;
   }
@@ -135,25 +136,25 @@ export function forEachEntry(
   visit: (index: number, entry: Buffer, time: number, version: number) => void,
 ): void {
   const fieldsAt = fixedFieldsOffset(bytes);
-  const first = bytes.readUIntBE(fieldsAt + FIRST_INDEX_OFFSET, 6);
-  const time = bytes.readUIntBE(fieldsAt + TIME_OFFSET, 6);
-  const version = bytes.readUInt16BE(fieldsAt + VERSION_OFFSET);
-  const count = bytes.readUInt32BE(fieldsAt + COUNT_OFFSET);
+  const first = readUint(bytes, fieldsAt + FIRST_INDEX_OFFSET, 6);
+  const time = readUint(bytes, fieldsAt + TIME_OFFSET, 6);
+  const version = readUint(bytes, fieldsAt + VERSION_OFFSET, 2);
+  const count = readUint(bytes, fieldsAt + COUNT_OFFSET, 4);
   let lengthAt = fieldsAt + LENGTHS_OFFSET;
   let offset = lengthAt + 4 * count;
   const last = Math.min(to, first + count - 1);
   for (let index = first; index <= last; index++, lengthAt += 4) {
-    const length = bytes.readUInt32BE(lengthAt);
+    const length = readUint(bytes, lengthAt, 4);
     if (index >= from) visit(index, bytes.subarray(offset, offset + length), time, version);
     offset += length;
   }
 }
 
-/** Returns the kind byte and payload of the first entry in an encoded entry batch. */
-export function firstEntry(bytes: Buffer): Buffer {
-  const fieldsAt = fixedFieldsOffset(bytes);
-  const offset = fieldsAt + LENGTHS_OFFSET + 4 * bytes.readUInt32BE(fieldsAt + COUNT_OFFSET);
-  return bytes.subarray(offset, offset + bytes.readUInt32BE(fieldsAt + LENGTHS_OFFSET));
+/** Returns the payload of an entry batch's only entry, if that entry is of the given kind and in memory. */
+export function findSolePayload({ count, bytes }: EntryBatch, kind: number): Buffer | undefined {
+  if (count !== 1 || bytes === null) return undefined;
+  const kindAt = fixedFieldsOffset(bytes) + LENGTHS_OFFSET + 4;
+  return bytes[kindAt] === kind ? bytes.subarray(kindAt + 1) : undefined;
 }
 
 /** Copies the entries `from` to `to` of an in-memory batch into a new batch. Returns `batch` for its full range. */
@@ -166,12 +167,12 @@ export function sliceBatch(batch: EntryBatch, from: number, to: number): EntryBa
   const count = to - from + 1;
   let bodyAt = fieldsAt + LENGTHS_OFFSET + 4 * batch.count;
   let bodyBytes = 0;
-  for (let offset = fieldsAt + LENGTHS_OFFSET; offset < lengthsAt; offset += 4) bodyAt += bytes.readUInt32BE(offset);
-  for (let i = 0; i < count; i++) bodyBytes += bytes.readUInt32BE(lengthsAt + 4 * i);
+  for (let offset = fieldsAt + LENGTHS_OFFSET; offset < lengthsAt; offset += 4) bodyAt += readUint(bytes, offset, 4);
+  for (let i = 0; i < count; i++) bodyBytes += readUint(bytes, lengthsAt + 4 * i, 4);
   const sliced = allocateBatch(batch.group, fieldsAt + LENGTHS_OFFSET + 4 * count + bodyBytes);
   bytes.copy(sliced, 0, 0, fieldsAt + LENGTHS_OFFSET);
-  sliced.writeUIntBE(from, fieldsAt + FIRST_INDEX_OFFSET, 6);
-  sliced.writeUInt32BE(count, fieldsAt + COUNT_OFFSET);
+  writeUint(sliced, from, fieldsAt + FIRST_INDEX_OFFSET, 6);
+  writeUint(sliced, count, fieldsAt + COUNT_OFFSET, 4);
   bytes.copy(sliced, fieldsAt + LENGTHS_OFFSET, lengthsAt, lengthsAt + 4 * count);
   bytes.copy(sliced, fieldsAt + LENGTHS_OFFSET + 4 * count, bodyAt, bodyAt + bodyBytes);
   return { ...batch, first: from, count, size: sliced.length, bytes: sliced, location: null };

@@ -17,6 +17,7 @@
  * wrong checksum means that it was corrupted later.
  */
 import { crc32 } from 'node:zlib';
+import { readUint, writeUint } from '../raft/big-endian.js';
 
 /** The unit that a disk writes atomically. Newer disks have larger sectors, which is harmless. */
 export const SECTOR_BYTES = 512;
@@ -149,50 +150,52 @@ export function encodeWriteBatch(
     const bodyAt = writeRecordHeader(target, start, kind, group, length);
     writeBody(bodyAt);
     position = bodyAt + length;
-    target.writeUInt32BE(crc32(target.subarray(start + 4, position), crcSeed(segment, offset + start)), start);
+    writeUint(target, crc32(target.subarray(start + 4, position), crcSeed(segment, offset + start)), start, 4);
     recordCount++;
     return { segment, offset: offset + start, length: position - start };
   };
   for (const { group, term, vote } of batch.hardStates)
     addRecord(RECORD_KIND.hardState, group, TERM_BYTES + Buffer.byteLength(vote), (bodyAt) =>
-      target.write(vote, target.writeUIntBE(term, bodyAt, TERM_BYTES)),
+      target.write(vote, writeUint(target, term, bodyAt, TERM_BYTES)),
     );
   for (const { group, index } of batch.endMarkers)
-    addRecord(RECORD_KIND.endMarker, group, INDEX_BYTES, (bodyAt) => target.writeUIntBE(index, bodyAt, INDEX_BYTES));
+    addRecord(RECORD_KIND.endMarker, group, INDEX_BYTES, (bodyAt) => writeUint(target, index, bodyAt, INDEX_BYTES));
   for (const { group, index, term, keepsSuffix } of batch.starts)
     addRecord(RECORD_KIND.start, group, START_RECORD_BODY_BYTES, (bodyAt) => {
-      const flagAt = target.writeUIntBE(term, target.writeUIntBE(index, bodyAt, INDEX_BYTES), TERM_BYTES);
+      const flagAt = writeUint(target, term, writeUint(target, index, bodyAt, INDEX_BYTES), TERM_BYTES);
       target.writeUInt8(keepsSuffix ? 1 : 0, flagAt);
     });
   const locations = batch.entryBatches.map(({ group, bytes }) =>
     addRecord(RECORD_KIND.entryBatch, group, bytes.length, (bodyAt) => target.set(bytes, bodyAt)),
   );
   target.fill(0, position);
-  target.writeUInt32BE(BATCH_MAGIC, 0);
-  target.writeUInt32BE(position - BATCH_HEADER_BYTES, 4);
-  target.writeUInt32BE(recordCount, 8);
-  target.writeUInt32BE(countZeroSectors(target), 12);
-  target.writeUIntBE(batchNumber, 16, 6);
-  target.writeUInt16BE(0, 22);
-  target.writeUInt32BE(
+  writeUint(target, BATCH_MAGIC, 0, 4);
+  writeUint(target, position - BATCH_HEADER_BYTES, 4, 4);
+  writeUint(target, recordCount, 8, 4);
+  writeUint(target, countZeroSectors(target), 12, 4);
+  writeUint(target, batchNumber, 16, 6);
+  writeUint(target, 0, 22, 2);
+  writeUint(
+    target,
     crc32(target.subarray(0, BATCH_HEADER_BYTES - 4), crcSeed(segment, offset)),
     BATCH_HEADER_BYTES - 4,
+    4,
   );
   return locations;
 }
 
 /** Returns null if there is no valid header. `bytes` must contain at least the batch's first sector. */
 export function decodeBatchHeader(bytes: Buffer, segment: number, offset: number): WriteBatchHeader | null {
-  if (bytes.readUInt32BE(0) !== BATCH_MAGIC) return null;
+  if (readUint(bytes, 0, 4) !== BATCH_MAGIC) return null;
   const crc = crc32(bytes.subarray(0, BATCH_HEADER_BYTES - 4), crcSeed(segment, offset));
-  if (bytes.readUInt32BE(BATCH_HEADER_BYTES - 4) !== crc) return null;
-  const payload_bytes = bytes.readUInt32BE(4);
+  if (readUint(bytes, BATCH_HEADER_BYTES - 4, 4) !== crc) return null;
+  const payload_bytes = readUint(bytes, 4, 4);
   return {
     length: roundUpToSectors(BATCH_HEADER_BYTES + payload_bytes),
     payload_bytes,
-    recordCount: bytes.readUInt32BE(8),
-    zero_sectors: bytes.readUInt32BE(12),
-    batchNumber: bytes.readUIntBE(16, 6),
+    recordCount: readUint(bytes, 8, 4),
+    zero_sectors: readUint(bytes, 12, 4),
+    batchNumber: readUint(bytes, 16, 6),
   };
 }
 
@@ -220,9 +223,9 @@ export function decodeRecords(
 export function decodeRecord(bytes: Buffer, segment: number, offset: number): LogRecord | null {
   if (bytes.length < RECORD_HEADER_BYTES) return null;
   const groupEnd = RECORD_HEADER_BYTES + (bytes[5] ?? 0);
-  const length = groupEnd + bytes.readUInt32BE(8);
+  const length = groupEnd + readUint(bytes, 8, 4);
   if (length > bytes.length) return null;
-  if (bytes.readUInt32BE(0) !== crc32(bytes.subarray(4, length), crcSeed(segment, offset))) return null;
+  if (readUint(bytes, 0, 4) !== crc32(bytes.subarray(4, length), crcSeed(segment, offset))) return null;
   return {
     kind: bytes[4] ?? 0,
     group: bytes.toString('utf8', RECORD_HEADER_BYTES, groupEnd),
@@ -232,16 +235,16 @@ export function decodeRecord(bytes: Buffer, segment: number, offset: number): Lo
 }
 
 export function decodeHardState({ group, body }: LogRecord): GroupHardState {
-  return { group, term: body.readUIntBE(0, TERM_BYTES), vote: body.toString('utf8', TERM_BYTES) };
+  return { group, term: readUint(body, 0, TERM_BYTES), vote: body.toString('utf8', TERM_BYTES) };
 }
 
 export function decodeEndMarker({ group, body }: LogRecord): LogEndMarker {
-  return { group, index: body.readUIntBE(0, INDEX_BYTES) };
+  return { group, index: readUint(body, 0, INDEX_BYTES) };
 }
 
 export function decodeStartRecord({ group, body }: LogRecord): ResolvedLogStart {
-  const index = body.readUIntBE(0, INDEX_BYTES);
-  const term = body.readUIntBE(INDEX_BYTES, TERM_BYTES);
+  const index = readUint(body, 0, INDEX_BYTES);
+  const term = readUint(body, INDEX_BYTES, TERM_BYTES);
   return { group, index, term, keepsSuffix: body[INDEX_BYTES + TERM_BYTES] === 1 };
 }
 
@@ -278,7 +281,7 @@ function writeRecordHeader(target: Buffer, position: number, kind: number, group
   target.set(name, position + RECORD_HEADER_BYTES);
   target[position + 4] = kind;
   target[position + 5] = name.length;
-  target.writeUInt16BE(0, position + 6);
-  target.writeUInt32BE(length, position + 8);
+  writeUint(target, 0, position + 6, 2);
+  writeUint(target, length, position + 8, 4);
   return position + RECORD_HEADER_BYTES + name.length;
 }

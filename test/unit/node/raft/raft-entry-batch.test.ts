@@ -6,7 +6,7 @@ import {
   type EntryBatch,
   EntryBatchError,
   encodeEntryBatch,
-  firstEntry,
+  findSolePayload,
   forEachEntry,
   lastIndexOf,
   NEWEST_ENTRY_VERSION,
@@ -64,7 +64,9 @@ describe('Raft entry batch', () => {
         expect(entriesOf(batch)).to.deep.equal(
           entries.map((item, i) => [batch.first + i, batch.time, entryToHex(item)]),
         );
-        expect(firstEntry(bytesOf(batch)).toString('hex')).to.equal(entryToHex(entries[0] as Proposal));
+        const { kind, payload } = entries[0] as Proposal;
+        expect(findSolePayload(batch, kind)).to.deep.equal(entries.length === 1 ? payload : undefined);
+        expect(findSolePayload(batch, kind + 1)).to.equal(undefined);
       }),
     );
   });
