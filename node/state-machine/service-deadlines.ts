@@ -7,7 +7,7 @@ import type { Effects, GroupService, Instant, Position } from '../engine/service
 /** The earliest deadline on each clock of an `Instant`, or Infinity. */
 type Deadlines = Readonly<Record<'time' | 'date' | 'wall', number>>;
 
-const never = () => Number.POSITIVE_INFINITY;
+const NEVER = Number.POSITIVE_INFINITY;
 
 export class ServiceDeadlines {
   readonly #services: readonly ReturnType<typeof toTimedService>[];
@@ -19,11 +19,11 @@ export class ServiceDeadlines {
 
   earliest(): Deadlines {
     if (this.#cached !== undefined) return this.#cached;
-    const earliest = { time: never(), date: never(), wall: never() };
+    const earliest = { time: NEVER, date: NEVER, wall: NEVER };
     for (const { time, date, wall } of this.#services) {
-      earliest.time = Math.min(earliest.time, time());
-      earliest.date = Math.min(earliest.date, date());
-      earliest.wall = Math.min(earliest.wall, wall());
+      earliest.time = Math.min(earliest.time, time?.() ?? NEVER);
+      earliest.date = Math.min(earliest.date, date?.() ?? NEVER);
+      earliest.wall = Math.min(earliest.wall, wall?.() ?? NEVER);
     }
     this.#cached = earliest;
     return earliest;
@@ -40,7 +40,7 @@ export class ServiceDeadlines {
     this.invalidate();
     if (cached !== undefined && !isDue(cached.time, cached.date, cached.wall, at)) return;
     for (const { service, time, date, wall } of this.#services)
-      if (isDue(time(), date(), wall(), at)) service.advance?.(at, effects);
+      if (isDue(time?.() ?? NEVER, date?.() ?? NEVER, wall?.() ?? NEVER, at)) service.advance?.(at, effects);
   }
 }
 
@@ -48,9 +48,9 @@ export class ServiceDeadlines {
 function toTimedService(service: GroupService) {
   return {
     service,
-    time: service.deadline?.bind(service) ?? never,
-    date: service.dateDeadline?.bind(service) ?? never,
-    wall: service.wallDeadline?.bind(service) ?? never,
+    time: service.deadline?.bind(service),
+    date: service.dateDeadline?.bind(service),
+    wall: service.wallDeadline?.bind(service),
   };
 }
 

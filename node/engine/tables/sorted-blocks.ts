@@ -42,6 +42,10 @@ export class SortedBlocks<K, V> {
     return isFound;
   }
 
+  get(key: K): V | undefined {
+    return this.find(key) ? this.block?.values[this.row] : undefined;
+  }
+
   /** Inserts a row at the cursor. The caller must first call `find` with the same key. */
   insert(key: K, value: V, mark: number): void {
     this.size++;

@@ -70,11 +70,10 @@ const CLEAN_MARK = IN_STORE_BIT;
 /** The value of `checkpointMark` while no checkpoint is in progress. Real marks are never negative. */
 const NO_CHECKPOINT = -1;
 
-export class StoredTable<K, V> implements Table<K, V>, RowStore {
+export class StoredTable<K, V> extends SortedBlocks<K, V> implements Table<K, V>, RowStore {
   generation = 1;
   readonly #keyCodec: KeyCodec<K>;
   readonly #rowCodec: RowCodec<K, V>;
-  readonly #blocks: SortedBlocks<K, V>;
   readonly #observers: RowObserver<K, V>[] = [];
   /** The lowest change mark that a row can have if it changed since the last checkpoint began. */
   #dirtyMarkMin = 2;
@@ -95,69 +94,50 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
   #packedBytes = 0;
 
   constructor(key: KeyCodec<K>, row: RowCodec<K, V>) {
+    super(key.compare);
     this.#keyCodec = key;
     this.#rowCodec = row;
-    this.#blocks = new SortedBlocks(key.compare);
     this.#deletedKeys = createIndex(key.compare);
     this.#preservedValues = createIndex(key.compare);
   }
 
-  get size(): number {
-    return this.#blocks.size;
-  }
-
-  get(key: K): V | undefined {
-    return this.#blocks.find(key) ? this.#blocks.block?.values[this.#blocks.row] : undefined;
-  }
-
   put(key: K, value: V): void {
     this.#work?.spend(1);
-    const blocks = this.#blocks;
-    if (blocks.find(key) && blocks.block !== undefined) {
-      this.#markChanged(blocks.block, blocks.row);
-      const previous = blocks.block.values[blocks.row];
-      blocks.block.values[blocks.row] = value;
+    if (this.find(key) && this.block !== undefined) {
+      this.#markChanged(this.block, this.row);
+      const previous = this.block.values[this.row];
+      this.block.values[this.row] = value;
       this.#notify(key, previous, value);
       return;
     }
     const storedBit = this.#deletedKeys.size > 0 && this.#deletedKeys.delete(key) ? IN_STORE_BIT : 0;
-    blocks.insert(key, value, this.#dirtyMarkMin + storedBit);
+    this.insert(key, value, this.#dirtyMarkMin + storedBit);
     if (storedBit === 0) this.#countChangedRow();
     this.#notify(key, undefined, value);
   }
 
   observe(observer: RowObserver<K, V>): void {
     this.#observers.push(observer);
-    for (const [key, value] of this.#blocks.scan()) observer(key, undefined, value);
+    for (const [key, value] of this.scan()) observer(key, undefined, value);
   }
 
   touch(key: K): void {
     if (this.#observers.length > 0) throw new Error('the rows of a table with indexes must not change in place');
-    if (this.#blocks.find(key) && this.#blocks.block !== undefined)
-      this.#markChanged(this.#blocks.block, this.#blocks.row);
+    if (this.find(key) && this.block !== undefined) this.#markChanged(this.block, this.row);
   }
 
   delete(key: K): boolean {
-    const blocks = this.#blocks;
-    if (!blocks.find(key) || blocks.block === undefined) return false;
-    if ((blocks.block.marks[blocks.row] as number) >= this.#dirtyMarkMin) this.#changedRows--;
-    if (this.#preserve(blocks.block, blocks.row) === IN_STORE_BIT) {
+    if (!this.find(key) || this.block === undefined) return false;
+    if ((this.block.marks[this.row] as number) >= this.#dirtyMarkMin) this.#changedRows--;
+    if (this.#preserve(this.block, this.row) === IN_STORE_BIT) {
       this.#deletedKeys.put(key, null);
       this.#countChangedRow();
     }
-    const previous = blocks.block.values[blocks.row];
-    blocks.removeAtCursor();
+    const previous = this.block.values[this.row];
+    this.removeAtCursor();
     this.#work?.spend(1);
     this.#notify(key, previous, undefined);
     return true;
-  }
-
-  first(): [K, V] | undefined {
-    return this.#blocks.first();
-  }
-
-  scan(from?: K, to?: K): IterableIterator<[K, V]> {
-    return this.#blocks.scan(from, to);
   }
 
   countWorkIn(work: WorkBudget): void {
@@ -179,8 +159,7 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
   }
 
   *rows(): IterableIterator<[Buffer, Buffer]> {
-    for (const [key, value] of this.#blocks.scan())
-      yield [this.#keyCodec.encode(key), encode(this.#rowCodec.pack(value))];
+    for (const [key, value] of this.scan()) yield [this.#keyCodec.encode(key), encode(this.#rowCodec.pack(value))];
   }
 
   beginCheckpoint(): void {
@@ -197,9 +176,9 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
 
   write(out: RowSink): boolean {
     const checkpointMark = this.#checkpointMark;
-    let [blockIndex, row] = this.#writtenUpTo === undefined ? [0, 0] : this.#blocks.positionAfter(this.#writtenUpTo);
+    let [blockIndex, row] = this.#writtenUpTo === undefined ? [0, 0] : this.positionAfter(this.#writtenUpTo);
     for (let scanned = 0; scanned < SCANNED_ROWS_MAX && !out.isFull; scanned++) {
-      const block = this.#blocks.list[blockIndex];
+      const block = this.list[blockIndex];
       if (block === undefined) return this.#writePreserved(out);
       if (row === 0 && block.mark_max < checkpointMark) row = block.keys.length;
       if (row < block.keys.length) {
@@ -228,10 +207,10 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
   load(key: Buffer, value: Buffer): void {
     const decoded = this.#keyCodec.decode(key);
     const unpacked = this.#rowCodec.unpack(decode(value), decoded);
-    const block = this.#blocks.find(decoded) ? this.#blocks.block : undefined;
-    const previous = block?.values[this.#blocks.row];
-    if (block === undefined) this.#blocks.insert(decoded, unpacked, CLEAN_MARK);
-    else block.values[this.#blocks.row] = unpacked;
+    const block = this.find(decoded) ? this.block : undefined;
+    const previous = block?.values[this.row];
+    if (block === undefined) this.insert(decoded, unpacked, CLEAN_MARK);
+    else block.values[this.row] = unpacked;
     this.#notify(decoded, previous, unpacked);
   }
 

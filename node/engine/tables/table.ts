@@ -41,45 +41,23 @@ export function createIndex<K, V>(compare: Compare<K>): SortedIndex<K, V> {
   return new MemoryIndex(compare);
 }
 
-export class MemoryIndex<K, V> implements SortedIndex<K, V> {
-  readonly #rows: SortedBlocks<K, V>;
-
-  constructor(compare: Compare<K>) {
-    this.#rows = new SortedBlocks(compare);
-  }
-
-  get size(): number {
-    return this.#rows.size;
-  }
-
-  get(key: K): V | undefined {
-    return this.#rows.find(key) ? this.#rows.block?.values[this.#rows.row] : undefined;
-  }
-
+export class MemoryIndex<K, V> extends SortedBlocks<K, V> implements SortedIndex<K, V> {
   put(key: K, value: V): void {
-    if (this.#rows.find(key) && this.#rows.block !== undefined) this.#rows.block.values[this.#rows.row] = value;
-    else this.#rows.insert(key, value, 0);
+    if (this.find(key) && this.block !== undefined) this.block.values[this.row] = value;
+    else this.insert(key, value, 0);
   }
 
   delete(key: K): boolean {
-    if (!this.#rows.find(key)) return false;
-    this.#rows.removeAtCursor();
+    if (!this.find(key)) return false;
+    this.removeAtCursor();
     return true;
-  }
-
-  first(): [K, V] | undefined {
-    return this.#rows.first();
-  }
-
-  scan(from?: K, to?: K): IterableIterator<[K, V]> {
-    return this.#rows.scan(from, to);
   }
 
   /** Returns the values at the positions from `start` (inclusive) to `end` (exclusive), without reading earlier rows. */
   slice(start: number, end: number): V[] {
     const found: V[] = [];
     let position = 0;
-    for (const { values } of this.#rows.list) {
+    for (const { values } of this.list) {
       if (position >= end) break;
       found.push(...values.slice(Math.max(0, start - position), end - position));
       position += values.length;
@@ -90,6 +68,6 @@ export class MemoryIndex<K, V> implements SortedIndex<K, V> {
 
 /** Returns the first element of the lowest key, such as the earliest deadline, or Infinity if there are no rows. */
 export function lowestKeyElement<K extends readonly [number, ...unknown[]]>(index: ReadonlyIndex<K, unknown>): number {
-  // Runs several times per log entry, so it avoids the iterators that destructuring would create.
-  return index.first()?.[0][0] ?? Number.POSITIVE_INFINITY;
+  // Runs a dozen times per log entry, mostly on empty indexes, and avoids the iterators of destructuring.
+  return (index.size === 0 ? undefined : index.first()?.[0][0]) ?? Number.POSITIVE_INFINITY;
 }

@@ -28,7 +28,7 @@ export class EventResults {
 
   /** The cluster time at which the oldest hold began, or Infinity if there is none. */
   get oldestTime(): number {
-    return this.#holds.size === 0 ? Number.POSITIVE_INFINITY : lowestKeyElement(this.#holds);
+    return lowestKeyElement(this.#holds);
   }
 
   /** Estimates the size of the results that no job has. A value that several jobs share lowers the estimate. */

@@ -143,7 +143,7 @@ export class ThrottleTable {
 
   /** The wall-clock time at which the next row must be updated, or Infinity. */
   deadline(): number {
-    return this.#timers.size === 0 ? Number.POSITIVE_INFINITY : lowestKeyElement(this.#timers);
+    return lowestKeyElement(this.#timers);
   }
 
   /** Returns the key of a row whose timer is due. The caller must `update` that row, which moves the timer. */
