@@ -90,12 +90,16 @@ const CUT_OFF_ELECTION_TIMEOUTS = 4;
 const EMPTY_OUTBOX = createOutbox();
 
 export class RaftGroup {
+  readonly id: GroupId;
+  readonly log: RaftLogView;
   readonly #state: RaftState;
   readonly #onDirty: () => void;
   #isDirty = true;
 
   constructor(options: RaftGroupOptions) {
     this.#state = createRaftState(options);
+    this.id = this.#state.group;
+    this.log = this.#state.log;
     this.#onDirty = options.onDirty ?? (() => {});
   }
 
@@ -476,9 +480,6 @@ export class RaftGroup {
     checkInvariants(this.#state);
   }
 
-  get id(): GroupId {
-    return this.#state.group;
-  }
   get isLeader(): boolean {
     return this.#state.role === 'leader';
   }
@@ -516,9 +517,6 @@ export class RaftGroup {
   /** Returns the cluster time in ms. On a leader it also advances between events. */
   clusterTimeAt(now: number): number {
     return clusterTime(this.#stateAt(now));
-  }
-  get log(): RaftLogView {
-    return this.#state.log;
   }
 
   // Entries that await a write stay in memory, even if an older record on disk has them too (`rewriteUnapplied`).

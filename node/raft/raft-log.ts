@@ -55,6 +55,7 @@ export class RaftLog {
   readonly #offsets: number[] = [];
   /** Highest index that is durable here, in the log or a checkpoint. Invariant: start <= durable <= last. */
   #durable: number;
+  #last = 0;
   readonly #cache_bytes_max: number;
   #appendedBytes = 0;
   /** Eviction has already visited the appended entry batches before this array position. */
@@ -78,6 +79,7 @@ export class RaftLog {
     this.#start = this.#chooseStart(checkpoint);
     this.#cache_bytes_max = cache_bytes_max;
     this.#reloaded_bytes_max = reloaded_bytes_max;
+    this.#updateLast();
     this.#durable = this.last;
     this.#evictionCursor = this.#batches.length;
     invariant(
@@ -101,8 +103,7 @@ export class RaftLog {
 
   /** Index of the last entry, or `start.index` if the log is empty. */
   get last(): number {
-    const batch = this.#batches.at(-1);
-    return batch === undefined ? this.#start.index : lastIndexOf(batch);
+    return this.#last;
   }
 
   get lastTerm(): number {
@@ -133,7 +134,7 @@ export class RaftLog {
 
   /** Returns the entry batch that contains `index`, or undefined if that entry is compacted or not yet appended. */
   batchAt(index: number): EntryBatch | undefined {
-    return index <= this.#start.index || index > this.last ? undefined : this.#batches[this.#positionOf(index)];
+    return index <= this.#start.index || index > this.#last ? undefined : this.#batches[this.#positionOf(index)];
   }
 
   /** Returns the size of the entry batch that contains `index` and of all later ones, or 0 if there is no such batch. */
@@ -167,13 +168,14 @@ export class RaftLog {
   }
 
   append(batch: EntryBatch): void {
-    if (batch.first !== this.last + 1)
+    if (batch.first !== this.#last + 1)
       throw new InvariantError(
         `cannot append an entry batch that starts at index ${batch.first}: the log ends at index ${this.last}`,
       );
     if (batch.term < this.lastTerm)
       throw new InvariantError(`cannot append entries of term ${batch.term} after an entry of term ${this.lastTerm}`);
     this.#batches.push(batch);
+    this.#last = lastIndexOf(batch);
     if (batch.bytes !== null) this.#appendedBytes += batch.size;
   }
 
@@ -192,6 +194,7 @@ export class RaftLog {
         this.#subtractBytes(batch);
       }
     }
+    this.#updateLast();
     this.#durable = Math.min(this.#durable, this.last);
     this.#evictionCursor = Math.min(this.#evictionCursor, this.#batches.length);
     this.#offsets.splice(this.#batches.length);
@@ -204,7 +207,7 @@ export class RaftLog {
   }
 
   markDurable(index: number): void {
-    this.#durable = Math.max(this.#durable, Math.min(index, this.last));
+    this.#durable = Math.max(this.#durable, Math.min(index, this.#last));
   }
 
   /** Removes the durable entry batches that end at or before `index`. */
@@ -230,6 +233,7 @@ export class RaftLog {
     const count = hasMatchingEntry ? this.#batches.findIndex((batch) => lastIndexOf(batch) > start.index) : -1;
     this.#removeOldest(count < 0 ? this.#batches.length : count);
     this.#start = start;
+    this.#updateLast();
     this.#durable = hasMatchingEntry ? Math.max(this.#durable, start.index) : start.index;
     return hasMatchingEntry;
   }
@@ -316,6 +320,11 @@ export class RaftLog {
       }
       this.#evictionCursor++;
     }
+  }
+
+  #updateLast(): void {
+    const batch = this.#batches.at(-1);
+    this.#last = batch === undefined ? this.#start.index : lastIndexOf(batch);
   }
 
   // Truncates the entry batch in place, so that a pending disk write still sets its location.
