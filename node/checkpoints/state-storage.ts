@@ -104,6 +104,7 @@ export class StateStorage {
   #lastCheckAt = Number.NEGATIVE_INFINITY;
   /** True if an entry was applied or a checkpoint has ended since the last check. */
   #hasChanges = true;
+  #transfersDueAt = 0;
   #isPrefetching = false;
   #overQuotaRestartAt: number | null = null;
   #isClosed = false;
@@ -335,6 +336,8 @@ export class StateStorage {
   /** Handles the parts of the Raft output that concern snapshots and repair. */
   handleOutput({ snapshots, repaired, changes, hasProgress }: GroupsOutput): void {
     if (hasProgress) this.#hasChanges = true;
+    if (snapshots.length + repaired.length + changes.length === 0) return;
+    this.#transfersDueAt = 0;
     if (snapshots.length > 0) this.#host.onStatusChanged();
     for (const { group, role, term } of changes) {
       if (role !== 'leader') this.snapshotSender.onLeadershipLost(group);
@@ -376,16 +379,18 @@ export class StateStorage {
   }
 
   /** Called at the end of each loop iteration. Returns the monotonic time at which to call it again. */
-  poll(): number {
-    const now = this.#env.scheduler.now();
-    if (now >= this.#lastCheckAt + this.#checkInterval_ms()) {
+  poll(now: number, isMaintenanceDue: boolean): number {
+    const isCheckDue =
+      now >= this.#lastCheckAt + URGENT_CHECK_INTERVAL_MS && now >= this.#lastCheckAt + this.#checkInterval_ms();
+    if (isCheckDue) {
       this.#lastCheckAt = now;
       this.#hasChanges = false;
       this.checkpoints.checkDue();
       this.#balanceBodyMemory();
     }
     if (this.checkpoints.writeSlice()) this.#host.wake();
-    this.#stalledFollowers.poll(now);
+    // Commands and their replication give a transfer no work. All other input makes the maintenance due.
+    if (isMaintenanceDue || isCheckDue || now >= this.#transfersDueAt) this.#transfersDueAt = this.#pollTransfers(now);
     const writtenBytes = this.#log.writtenBytes + this.snapshotReceiver.receivedBytes;
     this.reserve.onWritten(writtenBytes - this.#reportedBytes);
     this.#reportedBytes = writtenBytes;
@@ -394,9 +399,13 @@ export class StateStorage {
     const nextCheckAt = this.checkpoints.hasRequests
       ? this.#lastCheckAt + URGENT_CHECK_INTERVAL_MS
       : Number.POSITIVE_INFINITY;
+    return Math.min(nextCheckAt, this.reserve.poll(now), this.#transfersDueAt);
+  }
+
+  /** Continues snapshots, backups and the repair. Returns the monotonic time of their next work. */
+  #pollTransfers(now: number): number {
+    this.#stalledFollowers.poll(now);
     return Math.min(
-      nextCheckAt,
-      this.reserve.poll(),
       this.backupExporter.expireIdle(),
       this.snapshotSender.onIterationEnd(),
       this.snapshotReceiver.expireSilent(),

@@ -79,7 +79,7 @@ export class DiskSpaceGuard {
   /** Returns the highest `KEY_PRESSURE` within the best majority of a group's reachable replicas. */
   keyPressureOf(group: GroupId): number {
     const gossip = this.#gossip();
-    const own = this.#keyPressure;
+    const own = this.#keyPressure();
     if (own === KEY_PRESSURE.none && !gossip.hasAnyPeerKeyPressure) return own;
     const { self } = this.#groups.multiRaft;
     const peers = this.#connectedPeers();
@@ -90,11 +90,11 @@ export class DiskSpaceGuard {
 
   /** True if this node's cache must not let the keys of a shard grow in memory. */
   mustWriteThrough(group: GroupId): boolean {
-    return this.#keyPressure > KEY_PRESSURE.none || this.keyPressureOf(group) > KEY_PRESSURE.none;
+    return this.#keyPressure() > KEY_PRESSURE.none || this.keyPressureOf(group) > KEY_PRESSURE.none;
   }
 
-  get #keyPressure(): number {
-    return this.#isLowOnSpace() ? KEY_PRESSURE.noWrites : this.#reserve.keyPressure(this.#cache_bytes);
+  #keyPressure(isLow = this.#isLowOnSpace()): number {
+    return isLow ? KEY_PRESSURE.noWrites : this.#reserve.keyPressure(this.#cache_bytes);
   }
 
   /**
@@ -160,23 +160,28 @@ export class DiskSpaceGuard {
     return cannotCatchUp && isFarBehind && isQuorum(this.#connectedPeers());
   }
 
-  /** Called after each loop iteration. Transfers leaderships, or resigns them if the disk is full and that fails. */
-  poll(now: number): void {
-    this.#handleLowSpace(now);
+  /**
+   * Called in each loop iteration. Transfers leaderships, or resigns them if the disk is full and that fails. Returns
+   * true while this node is low on space.
+   */
+  poll(now: number): boolean {
+    const isLow = this.#isLowOnSpace();
+    const gossip = this.#gossip();
+    gossip.setLowOnSpace(isLow);
+    gossip.setKeyPressure(this.#keyPressure(isLow));
     if (this.#pausedShards.size > 0 && !this.#reserve.isOverdrawn) this.#pausedShards.clear();
-    if (!this.isFull) this.#fullSince = null;
-    else this.#fullSince ??= now;
-    if (this.#fullSince === null) return;
-    const isTransferOverdue = now - this.#fullSince > this.#election_ms;
+    this.#fullSince = isLow && this.isFull ? (this.#fullSince ?? now) : null;
+    if (this.#fullSince !== null) this.#giveUpLeaderships(now - this.#fullSince > this.#election_ms, now);
+    else if (isLow) this.#transferToPeersWithSpace(now);
+    return isLow;
+  }
+
+  #giveUpLeaderships(isTransferOverdue: boolean, now: number): void {
     if (isTransferOverdue || !this.#groups.transferLeaderships(now))
       for (const { raft } of this.#groups.replicas()) raft.resign('the disk is full', now);
   }
 
-  #handleLowSpace(now: number): void {
-    const isLow = this.#isLowOnSpace();
-    this.#gossip().setLowOnSpace(isLow);
-    this.#gossip().setKeyPressure(this.#keyPressure);
-    if (!isLow || this.isFull) return;
+  #transferToPeersWithSpace(now: number): void {
     const peersWithSpace = this.#gossip().peersWithSpace();
     for (const { raft } of this.#groups.replicas()) {
       if (!raft.isLeader) continue;

@@ -35,12 +35,14 @@ export class GroupCommit {
   /** Writes the groups' pending writes as one batch. If a batch is in flight, they wait for the next one. */
   writePending(takeGroups: () => readonly RaftGroup[]): void {
     if (this.#isWriting) return;
+    const groups = takeGroups();
+    if (groups.length === 0 && !this.#log.isSealDue) return;
     const now = this.#now();
     const hardStates: { group: string; term: number; vote: string }[] = [];
     const starts: WriteBatch['starts'][number][] = [];
     const entryBatches: EntryBatch[] = [];
     const writes: { group: RaftGroup; sequence: number }[] = [];
-    for (const group of takeGroups()) {
+    for (const group of groups) {
       const write = group.takeWrite(now);
       if (write === null) continue;
       writes.push({ group, sequence: write.sequence });

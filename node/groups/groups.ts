@@ -369,9 +369,9 @@ export class Groups {
 
   /** Returns the groups that may need a disk write, which the caller must begin. A group can occur twice. */
   readonly takeGroupsToWrite = (): RaftGroup[] => {
-    if (this.#waitingForDisk.size === 0) return this.#busyGroups();
-    const groups = [...this.#waitingForDisk, ...this.#busyGroups()];
-    this.#waitingForDisk.clear();
+    const groups = this.#waitingForDisk.size === 0 ? [] : [...this.#waitingForDisk];
+    if (groups.length > 0) this.#waitingForDisk.clear();
+    for (const { replica } of this.#busyReplicas) if (replica.raft.needsWrite) groups.push(replica.raft);
     return groups;
   };
 
@@ -382,8 +382,7 @@ export class Groups {
   }
 
   /** Called at the end of each loop iteration. Marks finished groups idle, and returns the next monotonic deadline. */
-  deadline(): number {
-    const now = this.#host.now();
+  deadline(now: number): number {
     for (const hosted of this.#busyReplicas) {
       const { replica } = hosted;
       hosted.dueAt = Math.min(replica.deadline(now), this.#leaderTasks.deadline(replica));

@@ -52,6 +52,10 @@ export class AdmissionControl<C extends AdmittedCommand> {
     return this.#unblockAt;
   }
 
+  get isIdle(): boolean {
+    return this.#queues.size === 0 && this.#unblockAt === Number.POSITIVE_INFINITY;
+  }
+
   mustWait({ replica, client }: C): boolean {
     return replica.isLogFull || (this.#queues.get(replica)?.precedes(client) ?? false);
   }

@@ -187,6 +187,7 @@ export class CommandScheduler {
 
   /** Retries the waiting commands. Called when a Raft group advances, a deadline passes or a leadership ends. */
   retry(): void {
+    if (this.#isIdle()) return;
     const now = this.#host.now();
     if (now >= this.#confirmsDueAt) this.#flushConfirms();
     for (const command of this.#held.firstCommandsDue(now)) this.#proposeHeld(command);
@@ -215,7 +216,13 @@ export class CommandScheduler {
 
   /** Returns the monotonic time in ms at which `retry` next has work. */
   deadline(): number {
+    if (this.#isIdle()) return Number.POSITIVE_INFINITY;
     return Math.min(this.#confirmsDueAt, this.#held.deadline(), this.admission.deadline, this.parked.deadline);
+  }
+
+  #isIdle(): boolean {
+    const hasConfirms = this.#confirmsDueAt < Number.POSITIVE_INFINITY;
+    return !hasConfirms && this.#held.bytes + this.parked.bytes === 0 && this.admission.isIdle;
   }
 }
 

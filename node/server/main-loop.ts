@@ -70,21 +70,23 @@ export class MainLoop {
     const startedAt = this.#iterationStartedAt;
     const scope = this.#scope;
     this.#scope = 'responses';
-    this.#armTimer(this.#handlers.endIteration(this.#scheduler.now(), scope));
-    this.iterationDurations.recordMs(this.#scheduler.now() - startedAt);
+    const deadline = this.#handlers.endIteration(this.#scheduler.now(), scope);
+    const endedAt = this.#scheduler.now();
+    this.#armTimer(deadline, endedAt);
+    this.iterationDurations.recordMs(endedAt - startedAt);
   }
 
   // Most deadlines move later with every heartbeat, and resetting the timer in each iteration is expensive. So a timer
   // that is set too early is kept, unless it is about to wake the process needlessly.
-  #armTimer(deadline: number): void {
+  #armTimer(deadline: number, now: number): void {
     this.#deadline = deadline;
-    const wouldFireEarly = deadline > this.#timerDueAt && this.#timerDueAt < this.#scheduler.now() + TIMER_DUE_SOON_MS;
+    const wouldFireEarly = deadline > this.#timerDueAt && this.#timerDueAt < now + TIMER_DUE_SOON_MS;
     if (this.#timer !== null && this.#timerDueAt <= deadline && !wouldFireEarly) return;
     this.#timer?.cancel();
     this.#timer = null;
     if (deadline === Number.POSITIVE_INFINITY || this.#isStopped) return;
     this.#timerDueAt = deadline;
-    this.#timer = this.#scheduler.after(Math.max(0, deadline - this.#scheduler.now()), () => this.#onTimer());
+    this.#timer = this.#scheduler.after(Math.max(0, deadline - now), () => this.#onTimer());
   }
 
   #onTimer(): void {
@@ -94,7 +96,7 @@ export class MainLoop {
         if (this.#isStopped) return;
         const now = this.#scheduler.now();
         if (now < this.#deadline) {
-          this.#armTimer(this.#deadline);
+          this.#armTimer(this.#deadline, now);
           return;
         }
         this.#handlers.tick(now);

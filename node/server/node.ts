@@ -340,14 +340,13 @@ export class Node {
   }
 
   #endIteration(now: number, scope: IterationScope): number {
-    const { status, diskGuard, pressure } = this.#subsystems;
+    const { status, diskGuard } = this.#subsystems;
     this.#isEndingIteration = true;
     if (this.cache.serveReads(now)) status.markChanged();
     if (this.#isBootstrapped && !(scope === 'responses' && now < this.#raftDeadline)) {
-      diskGuard.poll(now);
-      pressure.poll(now);
-      this.#raftDeadline = this.#advanceGroups(now, scope === 'all' || now >= this.#maintenanceDeadline());
-      this.#raftDeadline = Math.min(this.#raftDeadline, pressure.deadline());
+      // The maintenance includes the reaction to low disk space, which must not be delayed.
+      const isMaintenanceDue = diskGuard.poll(now) || scope === 'all' || now >= this.#maintenanceDeadline();
+      this.#raftDeadline = this.#advanceGroups(now, isMaintenanceDue);
     }
     status.onIterationEnd(now);
     this.#isEndingIteration = false;
@@ -373,13 +372,7 @@ export class Node {
     }
     const coordinationApplied = this.groups.coordination.applied;
     if (this.groups.apply()) this.#subsystems.loop.wake();
-    const { raft, applied } = this.groups.coordination;
-    if (raft.leader !== '' && (isMaintenanceDue || applied !== coordinationApplied)) {
-      this.cache.onApplied(applied);
-      this.files.poll();
-      if (!this.groups.coordination.suspended) this.#subsystems.addressReporter.onIterationEnd(now);
-    }
-    if (this.#subsystems.redirects.announceAvoidedMembers()) this.#subsystems.notifyStatusChanged();
+    if (isMaintenanceDue || this.groups.coordination.applied !== coordinationApplied) this.#followCoordination(now);
     subscriptions.serve();
     commands.scheduler.retry();
     if (isMaintenanceDue) this.#maintainAfterApplying(now);
@@ -388,13 +381,25 @@ export class Node {
     if (hasProgress) this.#subsystems.status.markChanged();
     const isMaintained = this.groups.changeCount === this.#maintainedChangeCount;
     const maintenanceDeadline = isMaintained ? this.#maintenanceDueAt : this.#maintenanceDeadline();
+    const appliedAt = this.#subsystems.now();
     return Math.min(
       maintenanceDeadline,
-      stateStorage.poll(),
+      stateStorage.poll(appliedAt, isMaintenanceDue),
       commands.scheduler.deadline(),
       subscriptions.deadline(),
-      this.groups.deadline(),
+      this.groups.deadline(appliedAt),
     );
+  }
+
+  /** Updates the subsystems that depend on the state of the coordination group. */
+  #followCoordination(now: number): void {
+    const { raft, applied } = this.groups.coordination;
+    if (raft.leader !== '') {
+      this.cache.onApplied(applied);
+      this.files.poll();
+      if (!this.groups.coordination.suspended) this.#subsystems.addressReporter.onIterationEnd(now);
+    }
+    if (this.#subsystems.redirects.announceAvoidedMembers()) this.#subsystems.notifyStatusChanged();
   }
 
   /** Returns the monotonic time until which loop iterations can skip the maintenance tasks. */
@@ -406,6 +411,7 @@ export class Node {
   #maintainBeforeProposing(now: number): boolean {
     const { network, placement, recallLimit, evictor, cacheLosses, renewalGate } = this.#subsystems;
     this.#maintainedAt = now;
+    this.#subsystems.pressure.poll(now);
     network.members.clocks.onIterationEnd(now);
     this.#subsystems.slowMembers.onIterationEnd(now);
     const haveMembersChanged = placement.onIterationEnd(now);
@@ -419,7 +425,7 @@ export class Node {
   }
 
   #maintainAfterApplying(now: number): void {
-    const { network, placement, admin } = this.#subsystems;
+    const { network, placement, admin, pressure } = this.#subsystems;
     const { clocks, gossip } = network.members;
     if (this.groups.newReplicas.isAnyReplaying() || describeDiskProblem(this.#subsystems) !== null)
       gossip.setBehind(true);
@@ -431,7 +437,7 @@ export class Node {
     admin.checkTransfers(now);
     this.#maintainedChangeCount = this.groups.changeCount;
     const integrityDeadline = this.integrity.onIterationEnd(now);
-    const timerDeadline = Math.min(admin.deadline(), placement.deadline(), clocks.deadline());
+    const timerDeadline = Math.min(admin.deadline(), placement.deadline(), clocks.deadline(), pressure.deadline());
     this.#maintenanceDueAt = Math.min(this.#maintenanceDueAt, integrityDeadline, timerDeadline);
   }
 

@@ -98,6 +98,7 @@ export type NetworkInput = Pick<
  */
 export class Subsystems {
   readonly env: Environment;
+  readonly now: () => number;
   readonly options: NodeOptions;
   readonly handlers: NodeHandlers;
   readonly log: WriteAheadLog;
@@ -147,6 +148,7 @@ export class Subsystems {
     const { log, store, syncs, dataFiles } = recovered;
     const { id, identity } = options;
     this.env = env;
+    this.now = env.scheduler.now.bind(env.scheduler);
     this.options = options;
     this.handlers = handlers;
     this.log = log;
@@ -215,7 +217,6 @@ export class Subsystems {
     this.metrics = createNodeMetrics(this);
   }
 
-  readonly now = (): number => this.env.scheduler.now();
   readonly wake = (): void => this.loop.wake();
   readonly clusterName = (): string => this.#members.identity.cluster;
   readonly replica = (group: string): Replica | undefined => this.groups.replica(group);

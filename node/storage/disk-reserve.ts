@@ -112,6 +112,17 @@ export interface LogLimits {
   readonly segmentBytesMax: number;
 }
 
+interface Margins {
+  /** The space that the stored data leaves outside the reserve. Negative if it uses part of the reserve. */
+  readonly storedBytes: number;
+  readonly newDataBytes: number;
+  readonly queueShareBytes: number;
+  readonly keyBytes: number;
+  readonly pendingKeyBytesMax: number;
+  /** With more pending data than this, checkpoints must catch up. */
+  readonly backlogBytesMax: number;
+}
+
 /** `backlog`: the command can be retried after the next checkpoints. `too large`: it would not fit even then. */
 export type Admission = 'admitted' | 'backlog' | 'too large';
 
@@ -168,6 +179,8 @@ export class DiskReserve {
   /** The space outside the reserve that new data must leave, because jobs grow when they finish. */
   #headroomBytes = 0;
   #leaderCount = 1;
+  /** Every command and loop iteration reads the margins, so they are computed when the figures change. */
+  #margins: Margins;
   /** Unlike the other figures, `unappliedBytes` also grows between measurements, with each admitted command. */
   #usage = { unusedBytes: 0, dirtyBytes: 0, unappliedBytes: 0, isCheckpointBlocked: false };
   #writingChunkBytes = 0;
@@ -192,6 +205,7 @@ export class DiskReserve {
     this.#directory = directory;
     this.#log_budget = log_budget;
     this.#host = host;
+    this.#margins = this.#computeMargins();
     this.#quota = new DiskQuota(files, directory, quotaBytes, {
       now: () => host.now(),
       storedBytes: () => host.storedBytes(),
@@ -230,7 +244,7 @@ export class DiskReserve {
 
   /** The space that the stored data leaves for keys. Negative if it uses part of the queue share. */
   get keyMarginBytes(): number {
-    return this.#newDataMarginBytes - this.#queueShareBytes;
+    return this.#margins.keyBytes;
   }
 
   /** True if a chunk was refused and would still not fit. Chunks run out of space before messages and keys do. */
@@ -240,11 +254,11 @@ export class DiskReserve {
 
   /** True if the entries of other leaders have used a quarter of the reserve, or do not fit. Implies `isRefusing`. */
   get isOverdrawn(): boolean {
-    return this.#storedMarginBytes < -this.#reserveBytes / 4 || this.#usage.isCheckpointBlocked;
+    return this.#margins.storedBytes < -this.#reserveBytes / 4 || this.#usage.isCheckpointBlocked;
   }
 
   get isExhausted(): boolean {
-    return this.#storedMarginBytes < -this.#reserveBytes / 2 || this.#usage.isCheckpointBlocked;
+    return this.#margins.storedBytes < -this.#reserveBytes / 2 || this.#usage.isCheckpointBlocked;
   }
 
   /**
@@ -269,8 +283,7 @@ export class DiskReserve {
    */
   get hasBacklog(): boolean {
     const { dirtyBytes, unappliedBytes } = this.#usage;
-    const bytes_max = Math.min(this.#freeBytes / 4, this.#newDataMarginBytes, this.#pendingKeyBytesMax);
-    return dirtyBytes + unappliedBytes * this.#leaderCount > Math.max(SMALL_TRANSACTION_BYTES, bytes_max);
+    return dirtyBytes + unappliedBytes * this.#leaderCount > this.#margins.backlogBytesMax;
   }
 
   /** The most changed rows that one checkpoint should have. More than this implies `hasBacklog`, once it is measured. */
@@ -289,16 +302,17 @@ export class DiskReserve {
 
   get readerLimits(): ReaderLimits {
     const toleratedBytes = Math.min(this.#reserveBytes, 2 * this.#logSpaceBytes) * READER_RESERVE_FRACTION;
-    return { spareBytes: this.#newDataMarginBytes, toleratedBytes };
+    return { spareBytes: this.#margins.newDataBytes, toleratedBytes };
   }
 
   /** Returns a value of `KEY_PRESSURE`. The cache of every leader's node can flush `cache_bytes` that no leader admits. */
   keyPressure(cache_bytes: number): number {
-    const marginBytes = this.keyMarginBytes;
-    if (marginBytes < -this.#queueShareBytes * OVERWRITE_SHARE_FRACTION) return KEY_PRESSURE.noWrites;
+    const { keyBytes, queueShareBytes, pendingKeyBytesMax } = this.#margins;
+    const pendingBytes = this.#pendingBytes;
+    if (keyBytes < -queueShareBytes * OVERWRITE_SHARE_FRACTION) return KEY_PRESSURE.noWrites;
     if (this.isRefusingKeys) return KEY_PRESSURE.noGrowth;
-    if (this.hasBacklog && this.#pendingBytes > this.#pendingKeyBytesMax) return KEY_PRESSURE.backlog;
-    const canAbsorb = marginBytes - this.#pendingBytes >= cache_bytes * this.#leaderCount;
+    if (pendingBytes > pendingKeyBytesMax && this.hasBacklog) return KEY_PRESSURE.backlog;
+    const canAbsorb = keyBytes - pendingBytes >= cache_bytes * this.#leaderCount;
     return canAbsorb ? KEY_PRESSURE.none : KEY_PRESSURE.writeThrough;
   }
 
@@ -312,7 +326,7 @@ export class DiskReserve {
 
   /** Like `admitCommand`, for the data of an accepted job, which can use the headroom and part of the reserve. */
   admitFinishing(bytes: number): Admission {
-    const marginBytes = Math.max(0, this.#storedMarginBytes) + this.#reserveBytes * FINISHING_RESERVE_FRACTION;
+    const marginBytes = Math.max(0, this.#margins.storedBytes) + this.#reserveBytes * FINISHING_RESERVE_FRACTION;
     const mustWait = this.hasBacklog && this.#pendingBytes > Math.min(this.#freeBytes / 4, marginBytes);
     return mustWait ? 'backlog' : this.#admit(bytes);
   }
@@ -333,7 +347,7 @@ export class DiskReserve {
    * the reserve or the queue share. A copy of a chunk that the cluster has already accepted can use the queue share.
    */
   admitChunk(bytes: number, isAccepted: boolean): ((hasFit: boolean) => void) | null {
-    if (bytes > this.#chunkSpaceBytes(isAccepted ? 0 : this.#queueShareBytes)) {
+    if (bytes > this.#chunkSpaceBytes(isAccepted ? 0 : this.#margins.queueShareBytes)) {
       this.#refusedChunkBytes = bytes;
       return null;
     }
@@ -346,6 +360,7 @@ export class DiskReserve {
         return;
       }
       this.#freeBytes -= bytes;
+      this.#margins = this.#computeMargins();
       this.#totals.chunkBytes += bytes;
       this.onWritten(bytes);
     };
@@ -374,7 +389,7 @@ export class DiskReserve {
   }
 
   /** Starts a measurement if one is due. Returns the monotonic time at which to call it again. */
-  poll(): number {
+  poll(now: number): number {
     const isWriteBlocked = this.#host.isWriteBlocked();
     // The state store reports its growth only when a write ends, so a probe during the write finds too low a limit.
     if (isWriteBlocked !== this.#wasWriteBlocked) this.#needsProbe ||= isWriteBlocked || this.#quota.isKnown;
@@ -383,29 +398,17 @@ export class DiskReserve {
     if (this.#needsProbe && !this.#host.isCheckpointing()) this.#probeIfUnexplained();
     if (this.#isMeasuring) return Number.POSITIVE_INFINITY;
     const { data, keys } = this.#refusals;
-    const dueAt = Math.min(this.#measuredAt + this.#measureInterval_ms, data.resumeAt, keys.resumeAt);
-    if (this.#host.now() < dueAt && this.#writtenBytes <= this.#freeBytes * MEASURE_AFTER_FREE_FRACTION) return dueAt;
+    const isIdle = this.#writtenBytes === 0 && this.#freeBytes > 2 * this.#reserveBytes;
+    const regular_ms = isIdle ? IDLE_MEASURE_INTERVAL_MS : MEASURE_INTERVAL_MS;
+    const interval_ms = this.hasBacklog ? BACKLOG_MEASURE_INTERVAL_MS : regular_ms;
+    const dueAt = Math.min(this.#measuredAt + interval_ms, data.resumeAt, keys.resumeAt);
+    if (now < dueAt && this.#writtenBytes <= this.#freeBytes * MEASURE_AFTER_FREE_FRACTION) return dueAt;
     this.#measure();
     return Number.POSITIVE_INFINITY;
   }
 
-  get #measureInterval_ms(): number {
-    if (this.hasBacklog) return BACKLOG_MEASURE_INTERVAL_MS;
-    const isIdle = this.#writtenBytes === 0 && this.#freeBytes > 2 * this.#reserveBytes;
-    return isIdle ? IDLE_MEASURE_INTERVAL_MS : MEASURE_INTERVAL_MS;
-  }
-
   get #pendingBytes(): number {
     return this.#usage.dirtyBytes + this.#usage.unappliedBytes;
-  }
-
-  /** A row can take twice its size in the state store. */
-  get #pendingKeyBytesMax(): number {
-    return Math.max(this.keyMarginBytes / 2, this.#queueShareBytes * PENDING_SHARE_FRACTION);
-  }
-
-  get #queueShareBytes(): number {
-    return this.#reserveBytes * QUEUE_SHARE_RESERVE_FRACTION;
   }
 
   /** Unused pages of the state store can replace `keptBytes`, and the part of the reserve that the log does not need. */
@@ -427,20 +430,22 @@ export class DiskReserve {
   }
 
   get #availableBytes(): number {
-    return this.#newDataMarginBytes - this.#pendingBytes;
+    return this.#margins.newDataBytes - this.#pendingBytes;
   }
 
-  get #newDataMarginBytes(): number {
-    return this.#storedMarginBytes - this.#headroomBytes;
-  }
-
-  /** The space that the stored data leaves outside the reserve. Negative if it uses part of the reserve. */
-  get #storedMarginBytes(): number {
+  #computeMargins(): Margins {
     // A fragmented state store grows although it has unused pages. It must not take the last space of the log.
     const hasLogSpace = this.#logSpaceBytes >= Math.min(this.#reserveBytes, this.#log_budget) / SEGMENTS_PER_RESERVE;
-    return (
-      this.#logSpaceBytes + (hasLogSpace ? this.#usage.unusedBytes : 0) + this.#reclaimableBytes - this.#reserveBytes
-    );
+    const storedBytes =
+      this.#logSpaceBytes + (hasLogSpace ? this.#usage.unusedBytes : 0) + this.#reclaimableBytes - this.#reserveBytes;
+    const newDataBytes = storedBytes - this.#headroomBytes;
+    const queueShareBytes = this.#reserveBytes * QUEUE_SHARE_RESERVE_FRACTION;
+    const keyBytes = newDataBytes - queueShareBytes;
+    // A row can take twice its size in the state store.
+    const pendingKeyBytesMax = Math.max(keyBytes / 2, queueShareBytes * PENDING_SHARE_FRACTION);
+    const pendingBytesMax = Math.min(this.#freeBytes / 4, newDataBytes, pendingKeyBytesMax);
+    const backlogBytesMax = Math.max(SMALL_TRANSACTION_BYTES, pendingBytesMax);
+    return { storedBytes, newDataBytes, queueShareBytes, keyBytes, pendingKeyBytesMax, backlogBytesMax };
   }
 
   /** Reads the usage first, so that a checkpoint that ends in between is counted twice instead of not at all. */
@@ -468,9 +473,10 @@ export class DiskReserve {
       this.#headroomBytes = isKnown ? headroomBytesOf(totalBytes, unfinished) : 0;
       this.#leaderCount = this.#host.leaderCount();
       this.#usage = { ...usage, unappliedBytes: usage.unappliedBytes + commandBytes - before.commandBytes };
-      if (this.#refusedChunkBytes <= this.#chunkSpaceBytes(this.#queueShareBytes)) this.#refusedChunkBytes = 0;
+      this.#margins = this.#computeMargins();
+      if (this.#refusedChunkBytes <= this.#chunkSpaceBytes(this.#margins.queueShareBytes)) this.#refusedChunkBytes = 0;
       this.#updateRefusal('keys', this.keyMarginBytes);
-      this.#updateRefusal('data', this.#newDataMarginBytes);
+      this.#updateRefusal('data', this.#margins.newDataBytes);
       if (this.#isProbeRepeatDue) this.#probeIfUnexplained();
       this.#host.onMeasured();
     });

@@ -40,8 +40,8 @@ export function createSuspendAwareClock({ monotonic, wall, uptime }: SystemClock
 
 /** Returns this machine's suspend-aware clock, in ms. Only differences between readings are meaningful. */
 export function createMachineClock(): () => number {
-  const monotonic = () => performance.now();
-  // Captured now, because an application's tests may replace `Date.now`.
+  // Captured now, because an application's tests may replace the clocks.
+  const monotonic = performance.now.bind(performance);
   const wall = Date.now;
   return process.platform === 'linux'
     ? createSuspendAwareClock({ monotonic, wall, uptime: () => os.uptime() * 1000 })

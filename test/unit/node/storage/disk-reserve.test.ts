@@ -23,7 +23,7 @@ function measure(freeBytes: number, unusedBytes: number) {
       onRefusalChanged() {},
     },
   );
-  reserve.poll();
+  reserve.poll(0);
   return reserve;
 }
 
