@@ -16,6 +16,8 @@ export type IterationScope = 'responses' | 'replication' | 'all';
 export interface MainLoopHandlers {
   /** Called when a deadline has passed and no input is waiting. */
   tick(now: number): void;
+  /** Handles the input that was collected to be handled together. A call of `wake` widens this iteration's scope. */
+  finishInput(now: number): void;
   /** Produces the output of the iteration. Returns the next deadline in monotonic ms. */
   endIteration(now: number, scope: IterationScope): number;
 }
@@ -65,12 +67,14 @@ export class MainLoop {
   }
 
   #endIteration(): void {
+    const now = this.#scheduler.now();
+    if (!this.#isStopped) this.#handlers.finishInput(now);
     this.#isIterationEndScheduled = false;
     if (this.#isStopped) return;
     const startedAt = this.#iterationStartedAt;
     const scope = this.#scope;
     this.#scope = 'responses';
-    const deadline = this.#handlers.endIteration(this.#scheduler.now(), scope);
+    const deadline = this.#handlers.endIteration(now, scope);
     const endedAt = this.#scheduler.now();
     this.#armTimer(deadline, endedAt);
     this.iterationDurations.recordMs(endedAt - startedAt);

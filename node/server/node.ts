@@ -4,7 +4,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import type { NodeState } from '../../protocol/schema/node-state.js';
 import type { BudgetVisitor } from '../../protocol/util/budget-visitor.js';
 import type { CloseReason, Connection } from '../../protocol/wire/connection.js';
-import type { WireMessage } from '../../protocol/wire/messages.js';
+import type { MessageName, WireMessage } from '../../protocol/wire/messages.js';
 import { isCachePeerMessage } from '../cache/backup-replication.js';
 import type { NodeCache } from '../cache/node-cache.js';
 import type { NodeHandlers, NodeOptions } from '../config/node-options.js';
@@ -34,8 +34,18 @@ const SLOW_CACHE_CLOSE_MS = 500;
  */
 const CACHE_WRITE_IDLE_MS = 50;
 const CACHE_DRAIN_MS_MAX = 500;
-/** Loop iterations that only replicate commands skip the node's maintenance, and delay it by at most this long. */
+/** Loop iterations that only replicate commands or confirm reads skip the node's maintenance, and delay it by at most this long. */
 const MAINTENANCE_DELAY_MS_MAX = 50;
+/** The requests and peer messages that only give the Raft groups work. */
+const REPLICATION_MESSAGES: ReadonlySet<MessageName> = new Set([
+  'command',
+  'read',
+  'cache_write',
+  'append',
+  'heartbeat',
+  'read_index',
+  'read_index_reply',
+]);
 
 export class Node {
   /** The Raft groups. Public for tests and the simulator, like `integrity`, `cache`, `files` and `waits`. */
@@ -64,6 +74,7 @@ export class Node {
   constructor(env: Environment, options: NodeOptions, recovered: NodeStorage, handlers: NodeHandlers) {
     const loopHandlers: MainLoopHandlers = {
       tick: (now) => this.#tick(now),
+      finishInput: (now) => this.#serveCacheReads(now),
       endIteration: (now, scope) => this.#endIterationOrFail(now, scope),
     };
     const subsystems = new Subsystems(env, options, recovered, handlers, loopHandlers, {
@@ -234,7 +245,7 @@ export class Node {
     if (message.kind === 'heartbeat_reply' || message.kind === 'append_reply') wakeIfBusy();
     else if (message.kind === 'heartbeat' && this.#needsOnlyHeartbeatReply(now()))
       this.#sendToPeers(this.groups.multiRaft.takeMessages());
-    else if (message.kind === 'append') this.#subsystems.loop.wakeForReplication();
+    else if (REPLICATION_MESSAGES.has(message.kind)) this.#subsystems.loop.wakeForReplication();
     else wake();
   }
 
@@ -272,7 +283,7 @@ export class Node {
     }
     serveRequest(this.#requestContext, client, message);
     if (message.kind === 'cache_read') this.#subsystems.loop.wakeForResponses();
-    else if (message.kind === 'command' || message.kind === 'cache_write') this.#subsystems.loop.wakeForReplication();
+    else if (REPLICATION_MESSAGES.has(message.kind)) this.#subsystems.loop.wakeForReplication();
     else this.#subsystems.loop.wake();
   }
 
@@ -328,21 +339,32 @@ export class Node {
     if (this.#isBootstrapped && !this.#subsystems.diskGuard.isFull) this.groups.multiRaft.tick(now);
   }
 
-  // Applying entries reads the state store. A corrupt row stops the node, and the next start repairs the data.
+  #serveCacheReads(now: number): void {
+    try {
+      if (this.cache.serveReads(now)) this.#subsystems.status.markChanged();
+    } catch (error) {
+      this.#failOnCorruption(error);
+    }
+  }
+
   #endIterationOrFail(now: number, scope: IterationScope): number {
     try {
       return this.#endIteration(now, scope);
     } catch (error) {
-      if (!(error instanceof StorageError)) throw error;
-      this.#subsystems.fatal(error);
+      this.#failOnCorruption(error);
       return Number.POSITIVE_INFINITY;
     }
+  }
+
+  // Reads and applied entries use the state store. A corrupt row stops the node, and the next start repairs the data.
+  #failOnCorruption(error: unknown): void {
+    if (!(error instanceof StorageError)) throw error;
+    this.#subsystems.fatal(error);
   }
 
   #endIteration(now: number, scope: IterationScope): number {
     const { status, diskGuard } = this.#subsystems;
     this.#isEndingIteration = true;
-    if (this.cache.serveReads(now)) status.markChanged();
     if (this.#isBootstrapped && !(scope === 'responses' && now < this.#raftDeadline)) {
       // The maintenance includes the reaction to low disk space, which must not be delayed.
       const isMaintenanceDue = diskGuard.poll(now) || scope === 'all' || now >= this.#maintenanceDeadline();
@@ -497,6 +519,7 @@ export class Node {
   // --- shutdown
 
   #close(done: () => void): void {
+    this.cache.serveReads(this.#subsystems.now());
     this.#endIteration(this.#subsystems.now(), 'all');
     this.#subsystems.stopTimers();
     this.#subsystems.groupCommit.drain(() => {

@@ -93,6 +93,7 @@ export class GroupMachine {
   readonly #sessionCleanup: SessionCleanup;
   readonly #tables: Tables;
   readonly #services: readonly (GroupService & ClaimSource)[];
+  readonly #servicesByClass = new Map<object, GroupService | undefined>();
   readonly #deadlines: ServiceDeadlines;
   readonly #idle_ms_max: number;
   readonly #operations: OperationDispatcher;
@@ -177,7 +178,8 @@ export class GroupMachine {
   }
 
   service<S extends GroupService>(serviceClass: abstract new (...args: never) => S): S | undefined {
-    return this.#services.find((service) => service instanceof serviceClass) as S | undefined;
+    const find = () => this.#services.find((service) => service instanceof serviceClass);
+    return this.#servicesByClass.getOrInsertComputed(serviceClass, find) as S | undefined;
   }
 
   changeFeedOf(declaration: GroupService['declaration']): GroupService['changes'] {

@@ -47,6 +47,7 @@ describe('main loop', () => {
   let deadline: number;
   let nextDeadline: number;
   let onEnd: () => void;
+  let finishInput: () => void;
 
   beforeEach(() => {
     time = new VirtualTime();
@@ -54,7 +55,9 @@ describe('main loop', () => {
     deadline = Number.POSITIVE_INFINITY;
     nextDeadline = Number.POSITIVE_INFINITY;
     onEnd = () => {};
+    finishInput = () => {};
     mainLoop = new MainLoop(time, {
+      finishInput: () => finishInput(),
       tick: (now) => {
         events.push(`tick ${now}`);
         deadline = nextDeadline;
@@ -98,6 +101,13 @@ describe('main loop', () => {
     mainLoop.wakeForResponses();
     time.runAllDeferred();
     expect(events).to.deep.equal(['answers 0', 'end 0', 'answers 0']);
+  });
+
+  it('widens the current iteration if its collected input wakes it', () => {
+    finishInput = () => mainLoop.wakeForReplication();
+    mainLoop.wakeForResponses();
+    time.runAllDeferred();
+    expect(events).to.deep.equal(['replicate 0']);
   });
 
   it('runs another iteration if it is woken at the end of the current one', () => {
@@ -168,7 +178,7 @@ describe('main loop', () => {
         events.push('end');
         return 100;
       };
-      mainLoop = new MainLoop(loop, { tick: () => events.push('tick'), endIteration });
+      mainLoop = new MainLoop(loop, { tick: () => events.push('tick'), finishInput, endIteration });
       mainLoop.wake();
       loop.runDeferred();
       events = [];
