@@ -48,7 +48,7 @@ export const COUNTER_COMMANDS = {
           ...(evictable && { evictable }),
         }),
       );
-      if (durability !== 'memory') await fetchLine(key, call);
+      if (durability !== 'memory' && call.isOnScreen) await fetchLine(key, call);
       return toOutcome({ key, value: entry.value, ttl: toTtlField(entry.ttl_ms) });
     },
     rawValues: ({ value }) => [value],
@@ -107,7 +107,7 @@ export const COUNTER_COMMANDS = {
       const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
         cluster.cache().expire(key, ttl ?? Number.POSITIVE_INFINITY, { ...options, ...(durability && { durability }) }),
       );
-      if (entry && durability !== 'memory') await fetchLine(key, call);
+      if (entry && durability !== 'memory' && call.isOnScreen) await fetchLine(key, call);
       return entry ? toOutcome({ key, ttl }) : { ...toOutcome(null), found: false };
     },
     successText: describeExpiry,

@@ -35,10 +35,15 @@ describe('CLI cache commands', () => {
   });
 
   describe('after a write', () => {
-    const LINES = ['write seat 12', 'cas seat 11 12', 'increment seat', 'expire seat 1m'];
+    const COUNTER_LINES = ['increment seat', 'expire seat 1m'];
+    const LINES = ['write seat 12', 'cas seat 11 12', ...COUNTER_LINES];
 
-    /** Returns the reply, and the options of each write and each read of the key. */
-    async function run(line: string, fetch: () => CacheEntry<never> = () => CACHE_ENTRY) {
+    /** Returns the reply, and the options of each write and each read of the key. Counters default to the TUI. */
+    async function run(
+      line: string,
+      fetch: () => CacheEntry<never> = () => CACHE_ENTRY,
+      isOnScreen = COUNTER_LINES.some((start) => line.startsWith(start)),
+    ) {
       const [writes, reads]: [WriteOptions[], CallOptions[]] = [[], []];
       const write = async (...parameters: unknown[]) => {
         const options = parameters.at(-1) as WriteOptions;
@@ -58,6 +63,7 @@ describe('CLI cache commands', () => {
         },
       });
       const context = createCommandContext(Object.assign(new FakeCluster(), { cache: () => cache }));
+      if (isOnScreen) context.view.display = { group: () => '', follow() {} };
       return { reply: await runLine(context, line), writes, reads };
     }
 
@@ -76,6 +82,13 @@ describe('CLI cache commands', () => {
       const { reply } = await run('write seat 12 @n1');
       expect(reply.result).to.deep.equal({ key: 'seat', version: 3, state: 'E', durability: 'quorum' });
       expect(summarizeReply(reply)).to.match(/^written to disk, now in state E on n1; /);
+    });
+
+    it('sends only the write for `increment` and `expire` outside the TUI', async () => {
+      for (const line of COUNTER_LINES) {
+        const { writes, reads } = await run(line, undefined, false);
+        expect([writes.length, reads.length], line).to.deep.equal([1, 0]);
+      }
     });
 
     it('passes on --durability memory, and then fetches nothing', async () => {
