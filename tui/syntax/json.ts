@@ -21,6 +21,8 @@ export const TYPOGRAPHIC_QUOTE = /^[“”„‘’‚«»‹「＂＇]|^[^“�
 
 const SPACE = /\s*/y;
 const BARE_TOKEN = /[^\s"',:{}[\]]+/y;
+/** A string without a backslash or control character. With the flag `u`, a long string would overflow the stack. */
+const PLAIN_STRING = /"[ !#-[\]-\uffff]*"/y;
 const LITERALS = new Map<string, unknown>([
   ['null', null],
   ['true', true],
@@ -51,7 +53,9 @@ export function parseJson(text: string): unknown {
 }
 
 function readString(line: string, at: number): JsonReadResult {
-  let end = at + 1;
+  let end = skip(PLAIN_STRING, line, at);
+  if (end > at) return { value: line.slice(at + 1, end - 1), end };
+  end++;
   while (line[end] !== line[at]) {
     if (end >= line.length) throw unclosedError('quote', at);
     end += line[end] === '\\' ? 2 : 1;
@@ -169,10 +173,15 @@ function incrementDepth(depth: number, at: number): number {
 }
 
 function skipSpace(line: string, at: number): number {
-  return at + matchAt(SPACE, line, at).length;
+  return skip(SPACE, line, at);
 }
 
 function matchAt(pattern: RegExp, line: string, at: number): string {
+  return line.slice(at, skip(pattern, line, at));
+}
+
+/** Returns the end of the sticky pattern's match, or `at` if there is none. Unlike `exec`, it allocates nothing. */
+function skip(pattern: RegExp, line: string, at: number): number {
   pattern.lastIndex = at;
-  return pattern.exec(line)?.[0] ?? '';
+  return pattern.test(line) ? pattern.lastIndex : at;
 }

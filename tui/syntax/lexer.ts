@@ -54,6 +54,11 @@ export function lex(line: string): LexedLine {
   return result;
 }
 
+/** Returns the `nameToken` of `lex(line)` without reading the arguments, which can be a megabyte of JSON. */
+export function lexName(line: string): Token | null {
+  return readBareToken(COMMAND_NAME, line, skipSpace(line, 0));
+}
+
 /** Returns the text of a token without its quotes. */
 export function textOf({ form, text, value }: Token): string {
   return form === 'string' ? String(value) : text;

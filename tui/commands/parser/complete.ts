@@ -98,7 +98,7 @@ function findParameter(line: string): ArgumentSpec | FlagSpec | undefined {
   if (isPrefixCommand(spec)) {
     const at = preceding.findIndex(({ text }) => spec.flags.some(({ name }) => text === `--${name}`));
     const own = preceding[at];
-    const rest = blankOutPrefixCommand(line, lexed);
+    const rest = blankOutPrefixCommand(line);
     return findParameter(own === undefined ? rest : blankOutTokens(rest, own, preceding[at + 1]));
   }
   if (last.form === 'bare' && /^[-@]/.test(last.text)) return undefined;
@@ -122,7 +122,7 @@ function completeWord(line: string, cursor: number, names: CompletionNames): Com
     return { from, candidates: filterByPrefix(prefix, completeCommandName(prefix !== '')) };
   const name = resolveCommandName(lexed.nameToken.text);
   if (name !== undefined && isPrefixCommand(getCommandDefinition(name)))
-    return completeWord(blankOutPrefixCommand(line, lexed), cursor, names);
+    return completeWord(blankOutPrefixCommand(line), cursor, names);
   if (name === undefined || isInsideLiteral(lexed, typed)) return { from, candidates: [] };
   const preceding = current === null ? tokens : tokens.slice(0, -1);
   return {

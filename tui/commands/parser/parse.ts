@@ -71,7 +71,7 @@ export function parseCommand(line: string): ParsedCommand {
 function parsePrefixed(name: CommandName, spec: CliCommandSpec, lexed: LexedLine, line: string): ParsedCommand {
   const usageLine = formatUsage(name);
   const flags: Record<string, unknown> = {};
-  let rest = blankOutPrefixCommand(line, lexed);
+  let rest = blankOutPrefixCommand(line);
   const takeFlags = (tokens: readonly Token[]) => {
     for (let i = 0; i < tokens.length && !isEndOfFlags(tokens[i]); i++) {
       const token = tokens[i] as Token;

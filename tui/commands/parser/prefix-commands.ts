@@ -1,7 +1,7 @@
 /** Supports prefix commands such as `trace`, which are followed by another command that is parsed separately. */
 
 import type { CliCommandSpec } from '../../syntax/command-spec.js';
-import { type LexedLine, lex, type Token } from '../../syntax/lexer.js';
+import { lexName, type Token } from '../../syntax/lexer.js';
 import { getCommandDefinition, resolveCommandName } from './command-lookup.js';
 
 export function isPrefixCommand(spec: CliCommandSpec): boolean {
@@ -9,10 +9,11 @@ export function isPrefixCommand(spec: CliCommandSpec): boolean {
 }
 
 /** Replaces a leading prefix command with spaces, so that the rest of the line keeps its positions. */
-export function blankOutPrefixCommand(line: string, lexed: LexedLine = lex(line)): string {
-  const name = lexed.nameToken === null ? undefined : resolveCommandName(lexed.nameToken.text);
-  return name !== undefined && lexed.nameToken !== null && isPrefixCommand(getCommandDefinition(name))
-    ? blankOutTokens(line, lexed.nameToken)
+export function blankOutPrefixCommand(line: string): string {
+  const token = lexName(line);
+  const name = token === null ? undefined : resolveCommandName(token.text);
+  return name !== undefined && token !== null && isPrefixCommand(getCommandDefinition(name))
+    ? blankOutTokens(line, token)
     : line;
 }
 

@@ -118,7 +118,7 @@ function hasStringVariable(cells: readonly Cell[]): boolean {
 function listPieces(line: string): Piece[] {
   const lexed = lex(line);
   // The command after a prefix such as `trace` can have call syntax, so its own tokens come first.
-  return [lex(blankOutPrefixCommand(line, lexed)), lexed]
+  return [lex(blankOutPrefixCommand(line)), lexed]
     .flatMap(({ argumentTokens, trailingTokens }) => [...argumentTokens, ...trailingTokens])
     .flatMap(splitToken);
 }

@@ -22,6 +22,11 @@ describe('a JSON file', () => {
     expect(await read(text)).to.deep.equal({ name: 'Müller 😀' });
   });
 
+  it('can be one string of 16 MB that is not Latin-1', async () => {
+    const text = `€${'x'.repeat(16_700_000)}`;
+    expect((await read(`"${text}"`)) === text).to.equal(true);
+  });
+
   for (const [what, content, message] of [
     ['an integer that would be rounded', '{\r\n "id": 1234567890123456789}', /line 2, column 8: .* would be rounded/],
     ['a number that would be infinite', '[1e999]', /line 1, column 2: this number is too large/],

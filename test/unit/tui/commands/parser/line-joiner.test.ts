@@ -21,6 +21,21 @@ describe('joining of lines', () => {
     );
   });
 
+  it('decodes the value of a complete line once, and only its strings that have escape sequences', () => {
+    const { parse } = JSON;
+    let count = 0;
+    JSON.parse = (text) => {
+      count++;
+      return parse(text);
+    };
+    try {
+      for (const prefix of ['', 'trace ']) join(`${prefix}enqueue [{"a": "b"}, "c\\n", "d"]`);
+    } finally {
+      JSON.parse = parse;
+    }
+    expect(count).to.equal(2);
+  });
+
   it('does not take a key or the number -1 for a command', () => {
     expect(join('enqueue {\nsize : [\n-1\n],\n# why\nlog: 1\n}')).to.deep.equal(['enqueue { size : [ -1 ], log: 1 }']);
   });
