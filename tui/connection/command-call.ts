@@ -38,8 +38,8 @@ export interface CommandContext {
   readonly onProgress?: (text: string) => void;
   /** Receives a live progress line. Each text replaces the previous one, and '' clears the display. */
   readonly onMeter?: (text: string) => void;
-  /** Prints one line of a result that arrives over time. Resolves with false if the output is closed. */
-  readonly printLine?: (text: string) => Promise<boolean>;
+  /** Prints lines of a result that arrives over time, in one write. Resolves with false if the output is closed. */
+  readonly printLine?: (...lines: string[]) => Promise<boolean>;
   /** Receives a function that adds the messages that a command has removed to their queue again. */
   readonly onRemoved?: (restore: () => Promise<unknown>) => void;
   /** Returns the Raft groups of a recorded cluster. Absent if the cluster is live. */

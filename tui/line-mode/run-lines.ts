@@ -60,8 +60,8 @@ export async function runLines(options: LineModeOptions): Promise<number> {
     );
   });
   let replyOutput = options.out;
-  const printLine = async (text: string) => {
-    await replyOutput.writeLine(escapeHidden(text));
+  const printLine = async (...lines: string[]) => {
+    await replyOutput.writeLine(lines.map(escapeHidden).join('\n'));
     return !replyOutput.closed;
   };
   let restoreMessages = (): Promise<unknown> => Promise.resolve();

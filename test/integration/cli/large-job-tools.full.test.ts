@@ -141,7 +141,10 @@ describe('large jobs in the tools', function () {
     expect(transfer.mock.callCount()).to.equal(0);
     expect([value, reason.includes(TEXT_BYTES)]).to.eql([null, true]);
     const printed: string[] = [];
-    await runForResult({ ...createCommandContext(cluster), printLine: async (text) => printed.push(text) > 0 }, line);
+    await runForResult(
+      { ...createCommandContext(cluster), printLine: async (...lines) => printed.push(...lines) > 0 },
+      line,
+    );
     expectSame(JSON.parse(String(printed)).value, TEXT);
   });
 
