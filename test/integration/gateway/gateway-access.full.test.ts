@@ -131,7 +131,8 @@ describe('access to the HTTP gateway', function () {
         await send('PUT /queues/mail/schedules/mail', { body: 1, cron: '@yearly' });
       if (route.id === 'consumeJobs') await send('POST /queues/mail/jobs', { body: 1 });
       const lease = route.body?.['lease'] && (await send('POST /locks/mail/acquire')).lease;
-      const request = toRequest(route, { lease, receipt: route.body?.['receipt'] && receipt }, id);
+      const receipts = route.body?.['receipts'] && [receipt];
+      const request = toRequest(route, { lease, receipt: route.body?.['receipt'] && receipt, receipts }, id);
       if (typeof route.result === 'string')
         expect((await http.open(...request, bearer(writer))).destroy().statusCode, route.id).to.equal(200);
       else {

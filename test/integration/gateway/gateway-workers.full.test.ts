@@ -49,6 +49,38 @@ describe('workers of the HTTP gateway', function () {
     expect((await post('killed', 'consume', { wait_ms: 20_000 })).jobs[0]).to.include({ body: 1, failures: 0 });
   });
 
+  async function takeReceipts(queue: string, n: number): Promise<string[]> {
+    await post(queue, 'jobs/bulk', { jobs: Array.from({ length: n }, (_, body) => ({ body })) });
+    const { jobs } = await post(queue, 'consume', { n, visibility_ms: HOUR_MS });
+    return jobs.map(({ receipt }: { receipt: string }) => receipt);
+  }
+
+  it('completes the 1,000 jobs of one response with one request and one command', async () => {
+    const receipts = await takeReceipts('many', 1000);
+    const index = await logIndexOf('many');
+    expect(await post('many', 'ack/bulk', { receipts })).to.deep.equal({ jobs: receipts.map(() => ({ late: false })) });
+    // The shard can log an entry of its own meanwhile.
+    expect((await logIndexOf('many')) - index).to.be.below(4);
+    expect(await http.json('GET /queues/many/counts')).to.include({ ready: 0, taken: 0 });
+  });
+
+  it('fails a bulk ack that has a stale receipt, names the receipt, and completes the other jobs', async () => {
+    const receipts = await takeReceipts('partly', 3);
+    await post('partly', 'nack', { receipt: receipts[1], release: true });
+    await post('partly', 'consume', { visibility_ms: HOUR_MS });
+    const details = { failed: [{ receipt: receipts[1], code: 'STALE_RECEIPT' }] };
+    expect(await post('partly', 'ack/bulk', { receipts })).to.deep.include({ status: 409, definite: false, details });
+    expect(await http.json('GET /queues/partly/counts')).to.include({ ready: 0, taken: 1 });
+    expect(await post('partly', 'ack/bulk', { receipts: [receipts[1]] })).to.deep.include({ definite: true, details });
+  });
+
+  it('completes no job if a bulk ack is empty, too long or has a receipt of another queue', async () => {
+    const [receipt] = await takeReceipts('refused', 1);
+    for (const receipts of [[], Array(1001).fill(receipt), [receipt, 's0.other.1.1']])
+      expect(await post('refused', 'ack/bulk', { receipts })).to.include({ status: 400, definite: true });
+    expect(await http.json('GET /queues/refused/counts')).to.include({ taken: 1 });
+  });
+
   it("logs no entry per poll of a queue's only worker", async () => {
     const index = await logIndexOf('lone');
     for (let i = 0; i < 30; i++) expect((await post('lone', 'consume', { wait_ms: 20 })).jobs).to.deep.equal([]);

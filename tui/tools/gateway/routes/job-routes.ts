@@ -38,13 +38,12 @@ const NEW_JOB = {
   expire_ms: lifetime('How long after its delay the undelivered job expires, or `never`, which is the default.'),
 };
 const JOBS_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
-/** Zod checks the length last, and a body can have a million invalid jobs. */
-const NEW_JOBS = z
-  .preprocess(
-    (jobs) => (Array.isArray(jobs) ? jobs.slice(0, JOBS_MAX + 1) : jobs),
-    z.array(z.strictObject(NEW_JOB)).max(JOBS_MAX),
-  )
-  .nonoptional();
+/** Limits a list to the jobs of one command. Zod checks the length last, and a body can have a million invalid items. */
+export const bulkList = <Item extends z.ZodType>(list: z.ZodArray<Item>) =>
+  z
+    .preprocess((items) => (Array.isArray(items) ? items.slice(0, JOBS_MAX + 1) : items), list.max(JOBS_MAX))
+    .nonoptional();
+const NEW_JOBS = bulkList(z.array(z.strictObject(NEW_JOB)));
 const ADDED = z.object({
   id: integer("The job's id, or for a duplicate, that of the original job."),
   duplicate: z.boolean().describe('True if nothing was added.'),

@@ -7,8 +7,10 @@ import { isLateAck, toAckError } from '../../../../protocol/client/queues/worker
 import type { DeliveryKey } from '../../../../protocol/client/queues/workers/in-flight-messages.js';
 import { ack, extend, nack, reject, type Settlement } from '../../../../protocol/client/queues/workers/settlements.js';
 import { cancelledError } from '../../../../protocol/client/session/abort.js';
+import { problemOf } from '../../../../protocol/client/session/calls/call-errors.js';
 import { decodeBody } from '../../../../protocol/encoding/body-value.js';
 import { encodeValue } from '../../../../protocol/encoding/user-value.js';
+import { ConcordError } from '../../../../protocol/errors.js';
 import { checkJobValueSize } from '../../../../protocol/schema/job-results.js';
 import { formatReceipt, parseReceipt } from '../../../../protocol/schema/receipt.js';
 import {
@@ -35,7 +37,7 @@ import {
   VALUE,
   WAIT_MS,
 } from '../route.js';
-import { JOB_FIELDS, JOB_STATE } from './job-routes.js';
+import { bulkList, JOB_FIELDS, JOB_STATE } from './job-routes.js';
 
 const { messages_per_command_max, reason_length_max } = QUEUE_SERVICE.limits;
 const RECEIPT = z.string().describe('Identifies one delivery of a job.');
@@ -47,10 +49,9 @@ const REASON = z
   );
 const EXTEND_HELP = 'the new visibility timeout (default: 0, the timeout of consume or of the last extend)';
 const example = { receipt: 's1.mail.1.1' };
+const ACKED = z.object({ late: z.boolean().describe('True if the job had already ended or returned to its queue.') });
 
-type ReceiptCall = RouteCall<unknown, { receipt: string }>;
-
-function parseDelivery({ name, body }: ReceiptCall): DeliveryKey {
+function parseDelivery({ name, body }: Pick<RouteCall<unknown, { receipt: string }>, 'name' | 'body'>): DeliveryKey {
   const receipt = parseReceipt(body.receipt);
   if (receipt?.queue !== name)
     throw badRequest(`\`receipt\` is not a receipt of queue ${name}: pass the one that consume returned`);
@@ -164,7 +165,7 @@ export const WORKER_ROUTES = [
     body: { receipt: RECEIPT, result: JOB_VALUE.exactOptional() },
     body_bytes_max: GATEWAY_LIMITS.job_body_bytes_max,
     example: { ...example, result: { sent: true } },
-    result: z.object({ late: z.boolean().describe('True if the job had already ended or returned to its queue.') }),
+    result: ACKED,
     async run(call) {
       const { name, body } = call;
       const key = parseDelivery(call);
@@ -173,6 +174,27 @@ export const WORKER_ROUTES = [
       const error = toAckError(name, key, status);
       if (error !== undefined) throw error;
       return { late: isLateAck(status) };
+    },
+  }),
+  defineRoute({
+    id: 'ackJobs',
+    method: 'POST',
+    path: '/queues/{name}/ack/bulk',
+    summary: 'Complete several jobs, without results',
+    headers: FENCE_HEADER,
+    body: { receipts: bulkList(z.array(RECEIPT).min(1)) },
+    example: { receipts: [example.receipt] },
+    result: z.object({ jobs: z.array(ACKED) }),
+    async run(call) {
+      const { name, body } = call;
+      const keys = body.receipts.map((receipt) => parseDelivery({ name, body: { receipt } }));
+      const { statuses } = await send(call, ack(keys));
+      const errors = keys.map((key, i) => toAckError(name, key, statuses[i]));
+      const first = errors.find((error) => error !== undefined);
+      if (first === undefined) return { jobs: statuses.map((status) => ({ late: isLateAck(status) })) };
+      const failed = errors.flatMap((error, i) => (error ? { receipt: body.receipts[i], code: error.code } : []));
+      const message = `${failed.length} of ${keys.length} receipts failed, and any others were acknowledged. The first failure: ${problemOf(first)}`;
+      throw new ConcordError(first.code, message, { definite: failed.length === keys.length, details: { failed } });
     },
   }),
   defineRoute({
