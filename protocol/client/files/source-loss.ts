@@ -2,7 +2,7 @@
  * Detects the sources that Node.js ends like complete ones after it has discarded a part of them. It has no public
  * signal for that, so this file reads internal state, which `source-loss.ci.test.ts` checks on real sources.
  */
-import { IncomingMessage } from 'node:http';
+import type { IncomingMessage } from 'node:http';
 import type { Http2Stream } from 'node:http2';
 import { Readable } from 'node:stream';
 
@@ -35,7 +35,8 @@ export function findHttp2Stream(source: Readable): Http2Stream | undefined {
 }
 
 export function watchNodeStream(source: Readable): LossWatch {
-  if (source instanceof IncomingMessage) return watchHttp1(source);
+  // An `import` of `node:http` also loads the HTTP client undici, which would delay the start of every process.
+  if (source instanceof process.getBuiltinModule('node:http').IncomingMessage) return watchHttp1(source);
   const http2 = findHttp2Stream(source);
   return http2 === undefined ? NO_LOSS : watchHttp2(http2);
 }
