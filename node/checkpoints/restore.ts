@@ -6,8 +6,10 @@ import type { CheckpointMetadata } from '../storage/checkpoint-metadata.js';
 
 /** Maximum bytes of keys and values that are loaded per loop iteration. */
 const SLICE_BYTES_MAX = 256 << 10;
-/** The slice size at the start and after rows were skipped, because the next rows may be skipped too. */
-const SLICE_BYTES_MIN = 256;
+/** The size of a read at the start and after rows were skipped, because the next rows may be skipped too. */
+const READ_BYTES_MIN = 256;
+/** What a read costs apart from its rows, in bytes of a slice. */
+const READ_OVERHEAD_BYTES = 1 << 10;
 
 export interface RestoreSource {
   readonly scheduler: Scheduler;
@@ -24,22 +26,31 @@ export function restoreCheckpoint(
   done: (error: Error | null) => void,
 ): void {
   let reader = store.read(metadata.space, null);
-  let bytes_max = SLICE_BYTES_MIN;
-  const loadSlice = () => {
-    // A reader of a closed state store returns no rows, which must not be mistaken for the end of the checkpoint.
-    if (isClosed()) return;
-    try {
-      const rows = reader.next(bytes_max);
+  let bytes_max = READ_BYTES_MIN;
+  /** Returns false at the end of the checkpoint. */
+  const loadRows = (): boolean => {
+    // A shard skips the rows of dozens of tables. A loop iteration for each would take seconds on a busy node.
+    for (let bytesLeft = SLICE_BYTES_MAX; bytesLeft > 0; bytesLeft -= READ_OVERHEAD_BYTES) {
+      const rows = reader.next(Math.min(bytes_max, bytesLeft));
+      if (rows.length === 0) return false;
       bytes_max = Math.min(4 * bytes_max, SLICE_BYTES_MAX);
+      for (const { key, value } of rows) bytesLeft -= key.length + value.length;
       for (const { key, value } of rows) {
         const resumeAfter = machine.loadRow(key, value);
         if (resumeAfter === undefined) continue;
         reader.close();
         reader = store.read(metadata.space, resumeAfter);
-        bytes_max = SLICE_BYTES_MIN;
+        bytes_max = READ_BYTES_MIN;
         break;
       }
-      if (rows.length > 0) {
+    }
+    return true;
+  };
+  const loadSlice = () => {
+    // A reader of a closed state store returns no rows, which must not be mistaken for the end of the checkpoint.
+    if (isClosed()) return;
+    try {
+      if (loadRows()) {
         scheduler.defer(loadSlice);
         return;
       }
