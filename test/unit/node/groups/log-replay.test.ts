@@ -8,6 +8,7 @@ import { describeEntryBatch, type RecoveredEntryBatch } from '../../../../node/g
 import { Groups } from '../../../../node/groups/groups.js';
 import { NEWEST_ENTRY_VERSION } from '../../../../node/raft/entry-batch.js';
 import { DEFAULT_RAFT_SETTINGS } from '../../../../node/raft/types.js';
+import type { Replica } from '../../../../node/replicas/replica.js';
 import type { ConcordError } from '../../../../protocol/errors.js';
 import { seededRandom } from '../../../simulation/environment/time.js';
 import { GroupsFixture } from '../../../support/node/groups-fixture.js';
@@ -49,7 +50,7 @@ describe('log replay after a restart', () => {
       {
         self: 'n1',
         initialMembers: ['n1'],
-        shards: 2,
+        shards: 3,
         settings: DEFAULT_RAFT_SETTINGS,
         random: seededRandom(1),
         // The shards reuse the coordination group's entries. A shard treats them as unknown commands, but must still
@@ -58,6 +59,7 @@ describe('log replay after a restart', () => {
           [
             { id: 's0', runs: found },
             { id: 's1', runs: found.slice(0, SHORT_LOG_ENTRY_COUNT) },
+            { id: 's2', runs: found },
             { id: 'c', runs: found },
           ].map(({ id, runs }) => [id, { term: 1, vote: 'n1', batches: runs }]),
         ),
@@ -171,6 +173,23 @@ describe('log replay after a restart', () => {
     }
     expect(short?.applied).to.be.above(SHORT_LOG_ENTRY_COUNT);
     expect(long?.applied).to.be.below(SESSION_COUNT / 10);
+  });
+
+  it('replays a shard that the node leads before a shard that it follows', () => {
+    const [followed, led] = [groups.replica('s0'), groups.replica('s2')] as [Replica, Replica];
+    becomeLeader(led);
+    followed.raft.onHeartbeat('n2', followed.raft.term + 1, SESSION_COUNT, 0, now);
+    isSlow = true;
+    const replayToEnd = (replica: Replica) => {
+      for (let i = 0; i < SESSION_COUNT && replica.applied < replica.raft.commit; i++) {
+        for (const { place, done } of reads.splice(0)) done(place);
+        groups.apply();
+      }
+      expect(replica.applied).to.be.at.least(SESSION_COUNT);
+    };
+    replayToEnd(led);
+    expect(followed.applied).to.be.below(SESSION_COUNT / 10);
+    replayToEnd(followed);
   });
 
   it('applies entries in log order, even if disk reads complete out of order', () => {
