@@ -34,15 +34,15 @@ export function restoreCheckpoint(
       const rows = reader.next(Math.min(bytes_max, bytesLeft));
       if (rows.length === 0) return false;
       bytes_max = Math.min(4 * bytes_max, SLICE_BYTES_MAX);
-      for (const { key, value } of rows) bytesLeft -= key.length + value.length;
+      let resumeAfter: Buffer | undefined;
       for (const { key, value } of rows) {
-        const resumeAfter = machine.loadRow(key, value);
-        if (resumeAfter === undefined) continue;
-        reader.close();
-        reader = store.read(metadata.space, resumeAfter);
-        bytes_max = READ_BYTES_MIN;
-        break;
+        bytesLeft -= key.length + value.length;
+        if (resumeAfter === undefined || key.compare(resumeAfter) > 0) resumeAfter = machine.loadRow(key, value);
       }
+      if (resumeAfter === undefined) continue;
+      reader.close();
+      reader = store.read(metadata.space, resumeAfter);
+      bytes_max = READ_BYTES_MIN;
     }
     return true;
   };

@@ -48,7 +48,7 @@ function createRows(count: number, valueBytes: number): StoredRow[] {
 }
 
 describe('loading a checkpoint', () => {
-  it('takes one loop iteration for an empty shard, although it skips the rows of each paged table', () => {
+  it('takes one loop iteration and few reads for an empty shard, although each paged table has a row count', () => {
     const machine = createShardMachine('s0');
     machine.rules.advance(stub({ version: NEWEST_ENTRY_VERSION }));
     machine.enableRowCounts();
@@ -59,7 +59,19 @@ describe('loading a checkpoint', () => {
     rows.sort((a, b) => a.key.compare(b.key));
     const slices = load(createShardMachine('s0'), rows);
     expect(slices).to.have.length(1);
-    expect(slices[0]?.reads).to.be.above(50);
+    expect(slices[0]?.reads).to.be.below(rows.length / 4);
+  });
+
+  it('loads exactly the rows that are not skipped, whether a skip ends inside a read or after it', () => {
+    const resumeAfterByKey: Record<string, string> = { '0001': '0003', '0005': '0096', '0098': '0098' };
+    const loaded: string[] = [];
+    const loadRow = (key: Buffer) => {
+      loaded.push(key.toString());
+      const resumeAfter = resumeAfterByKey[key.toString()];
+      return resumeAfter === undefined ? undefined : Buffer.from(resumeAfter);
+    };
+    load(stub({ loadRow, onRestored() {} }), createRows(100, 20));
+    expect(loaded.map(Number)).to.deep.equal([0, 1, 4, 5, 97, 98, 99]);
   });
 
   it('reads at most 256 KiB and one row in a loop iteration', () => {
