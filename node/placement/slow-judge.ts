@@ -78,14 +78,20 @@ interface MemberHistory {
   delayedRounds: number;
   /** Positive from the start of the member's trial verdict, until the trial succeeds or the ban expires. */
   trialBanRounds: number;
+  /** The consecutive rounds in which the member has had a slow link that neither end's score explains. */
+  slowLinkRounds: number;
 }
 
 export class SlowJudge {
   #historyByMember = new Map<string, MemberHistory>();
 
-  /** True if more samples of the member's links are worth their traffic. */
-  isSuspect(id: string): boolean {
-    return this.#slowRoundsOf(id).length > 0;
+  /**
+   * True if more samples of the member's links are worth their traffic. One slow link is enough for a while, because a
+   * link without heartbeats has so few samples that it can hide a loss of packets for many rounds.
+   */
+  needsSamples(id: string): boolean {
+    const { slowLinkRounds } = this.#historyOf(id);
+    return this.#isSuspect(id) || (slowLinkRounds > 0 && slowLinkRounds <= RECENT_ROUNDS);
   }
 
   /** True if all recent rounds have found the member slow, so that few samples are enough to notice its recovery. */
@@ -112,7 +118,7 @@ export class SlowJudge {
     if (candidate === undefined) return vacancies > 0 ? this.#findTrial() : undefined;
     if (vacancies > 0) return { id: candidate.id, slow: typicalOf(this.#slowRoundsOf(candidate.id)) };
     // Only a minority can be slow, so a member that is dead or only serving its quiet period must make room.
-    const replaced = slow.find(({ id }) => !this.isSuspect(id));
+    const replaced = slow.find(({ id }) => !this.#isSuspect(id));
     return replaced && { id: replaced.id, slow: null };
   }
 
@@ -132,6 +138,7 @@ export class SlowJudge {
     const finding = examine(member, members, scores, history.provenBytes_per_s);
     rounds.push({ finding, bytes_per_s: member.report?.bytes_per_s ?? 0 });
     if (rounds.length > RECENT_ROUNDS) rounds.shift();
+    history.slowLinkRounds = hasUnexplainedSlowLink(member, members, scores) ? history.slowLinkRounds + 1 : 0;
     if (member.slow === null) {
       const sustained = Math.min(...rounds.map((round) => (round.finding.kind === 'fast' ? round.bytes_per_s : 0)));
       if (rounds.length === RECENT_ROUNDS) history.provenBytes_per_s = Math.max(history.provenBytes_per_s, sustained);
@@ -150,6 +157,10 @@ export class SlowJudge {
     return history;
   }
 
+  #isSuspect(id: string): boolean {
+    return this.#slowRoundsOf(id).length > 0;
+  }
+
   #isPersistentlySlow(id: string): boolean {
     return (
       this.#historyOf(id).rounds.at(-1)?.finding.kind === 'slow' && this.#slowRoundsOf(id).length >= SLOW_ROUNDS_MIN
@@ -161,8 +172,16 @@ export class SlowJudge {
   }
 
   #historyOf(id: string): MemberHistory {
-    const history = this.#historyByMember.get(id);
-    return history ?? { rounds: [], quietRounds: 0, provenBytes_per_s: 0, delayedRounds: 0, trialBanRounds: 0 };
+    return (
+      this.#historyByMember.get(id) ?? {
+        rounds: [],
+        quietRounds: 0,
+        provenBytes_per_s: 0,
+        delayedRounds: 0,
+        trialBanRounds: 0,
+        slowLinkRounds: 0,
+      }
+    );
   }
 }
 
@@ -220,6 +239,19 @@ function examine(
   if (work === undefined) return { kind: 'slow', slowness };
   if (work === 'overload' || !isSteady(score)) return { kind: 'unclear' };
   return { kind: 'busy', slowness, roundsBeforeTrial: work === 'traffic' ? TRAFFIC_TRIAL_ROUNDS : SLOW_ROUNDS_MIN };
+}
+
+function hasUnexplainedSlowLink(
+  member: JudgedMember,
+  members: readonly JudgedMember[],
+  { byMember, majority }: Scores,
+): boolean {
+  const isSlow = (roundTrip: RoundTrip | undefined) =>
+    roundTrip !== undefined && majority !== undefined && exceeds(roundTrip, majority, 1);
+  return (
+    !isSlow(byMember.get(member.id)) &&
+    members.some((peer) => !isSlow(byMember.get(peer.id)) && isSlow(roundTripBetween(member, peer)))
+  );
 }
 
 function isSteady({ median_ms, tail_ms }: RoundTrip): boolean {

@@ -104,7 +104,9 @@ export class SlowMemberMonitor {
       }),
     );
     const change = options.avoid_slow_nodes === false ? clearAnyVerdict(members) : this.#judge.judge(members);
-    const suspects = members.filter(({ id, slow }) => slow !== null || this.#judge.isSuspect(id)).map(({ id }) => id);
+    const suspects = members
+      .filter(({ id, slow }) => slow !== null || this.#judge.needsSamples(id))
+      .map(({ id }) => id);
     this.#peersToProbe = suspects.includes(options.id) ? network.peers.ids() : suspects;
     const isClear = suspects.every((id) => this.#judge.isClearlySlow(id));
     this.#probeInterval_ms = isClear ? SLOW_PROBE_INTERVAL_MS : SUSPECT_PROBE_INTERVAL_MS;

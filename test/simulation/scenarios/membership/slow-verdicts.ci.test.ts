@@ -13,8 +13,8 @@ const FIVE_NODES = ['n1', 'n2', 'n3', 'n4', 'n5'];
 const slowMembers = (cluster: SimulatedCluster) => cluster.ids.filter((id) => cluster.map?.avoidanceOf(id)?.slow);
 const verdictCount = (cluster: SimulatedCluster) => cluster.faultCounts.get('member slow') ?? 0;
 
-async function startQuietCluster(options: SimulationOptions = {}, seed = 1): Promise<SimulatedCluster> {
-  const cluster = await startCluster(options, seed);
+async function startQuietCluster(options: SimulationOptions = {}): Promise<SimulatedCluster> {
+  const cluster = await startCluster(options);
   await cluster.advance(3000);
   return cluster;
 }
@@ -49,8 +49,7 @@ describe('slow verdict', () => {
   for (const [kind, impair] of Object.entries({ distant: makeDistant, lossy: makeLossy, starved: starve }))
     for (const [role, id] of Object.entries({ 'the leader of all groups': 'n1', 'a follower': 'n3' }))
       it(`is given to ${role} if it is ${kind}, and lasts`, async () => {
-        // With random losses, about one seed in 30 needs 21 to 23 s, such as seed 1.
-        const cluster = await startQuietCluster({}, kind === 'lossy' && id === 'n3' ? 2 : 1);
+        const cluster = await startQuietCluster();
         new EnqueueLoad(cluster, await cluster.result(cluster.client('a')), { depth: 1, pause_ms: 200 });
         impair(cluster, id);
         await waitForSlowMembers(cluster, [id], 20_000);

@@ -1,6 +1,7 @@
 /** Tests the judge of slow members on generated latency reports. */
 import { expect } from 'chai';
 import * as fc from 'fast-check';
+import { EMPTY_REPORT } from '../../../../node/network/latency-report.js';
 import { type JudgedMember, SlowJudge } from '../../../../node/placement/slow-judge.js';
 import type { Slowness } from '../../../../protocol/schema/node-state.js';
 
@@ -197,6 +198,20 @@ describe('judge of slow members', () => {
       expect(trial.verdicts).to.deep.equal([]);
     });
     await fc.assert(property, SEEDED);
+  });
+
+  it('asks for samples of both ends of a single slow link for 14 rounds, and gives no verdict', () => {
+    const judge = new SlowJudge();
+    const member = (id: string, tails: Record<string, number>): JudgedMember => {
+      const roundTrips = new Map(Object.entries(tails).map(([peer, tail_ms]) => [peer, { median_ms: 1, tail_ms }]));
+      return { id, report: { ...EMPTY_REPORT, roundTrips }, isBehind: false, slow: null, relapses: 0 };
+    };
+    const members = [member('n1', { n2: 1, n3: 200 }), member('n2', { n3: 1 }), member('n3', {})];
+    const sampled = Array.from({ length: 20 }, () => {
+      expect(judge.judge(members)).to.equal(undefined);
+      return members.flatMap(({ id }) => (judge.needsSamples(id) ? id : [])).join();
+    });
+    expect(sampled).to.deep.equal([...Array(14).fill('n1,n3'), ...Array(6).fill('')]);
   });
 
   it('finds exactly the members of any distant minority', async () => {
