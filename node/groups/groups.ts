@@ -284,7 +284,7 @@ export class Groups {
       // A steady flow of slow entries is a short backlog that never ends, so it must take turns with the long ones.
       (isUrgent && !hosted.hasOverrun ? urgent : backlogged).push(hosted);
     }
-    // A leader serves nothing until it has applied the entries of earlier terms. No client waits for a follower's replay.
+    // A leader serves nothing until it has applied the entries of earlier terms, so the replays of followers go last.
     if (backlogged.some(({ replica: { raft, applied } }) => raft.isLeader && raft.log.termAt(applied) !== raft.term)) {
       const canWait = ({ replica }: HostedReplica) => Number(!replica.raft.isLeader && !replica.hasCaughtUp);
       backlogged.sort((a, b) => canWait(a) - canWait(b));
