@@ -1,7 +1,7 @@
 /** Adds BullMQ's operations to the job mix, so that both APIs act on the same jobs while caches hold BullMQ's keys. */
 import { expect } from 'chai';
 import { encodeSweepEntry, encodeTickEntry } from '../../node/engine/log-entries.js';
-import { RULES_V6, RULES_V7 } from '../../node/engine/rules.js';
+import { RULES_V6, RULES_V7, RULES_V10 } from '../../node/engine/rules.js';
 import { CoherenceService } from '../../node/services/cache/coherence-service.js';
 import { BullMQService } from '../../node/services/queues/bullmq/bullmq-service.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
@@ -275,6 +275,9 @@ export class BullMQClients {
     const fetch = {
       most: random.below(4),
       ...this.#some(0.2, { wait_ms: 300, lock_ms: 100, token: 't', worker: 'w', limiter: [3, 200] }),
+      // Idle workers: several must wait together for the count of notified workers to matter.
+      ...(random.chance(0.2) && { wait_ms: 300, token: '' }),
+      ...(this.#shared.pair.rulesVersion >= RULES_V10 && this.#some(0.2, { notify: true })),
     };
     const session = workload.pickSession();
     const fetched = this.#send(

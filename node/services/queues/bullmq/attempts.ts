@@ -10,7 +10,7 @@ import type {
 import { BULLMQ_SERVICE, type REFUSALS } from '../../../../protocol/schema/services/queues/bullmq.js';
 import { bullMQKeyOf, countersOf, workerIdOf } from '../../../../protocol/schema/services/queues/bullmq-format.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
-import { RULES_V7, RULES_V8 } from '../../../engine/rules.js';
+import { RULES_V7, RULES_V8, RULES_V10 } from '../../../engine/rules.js';
 import type { Command, Effects, Instant, Outcome, Position } from '../../../engine/service.js';
 import { recordRow } from '../../../engine/tables/stored-table.js';
 import type { MessageLocation } from '../../messages/backlog.js';
@@ -113,17 +113,22 @@ export class Attempts {
 
   fetch(queue: string, options: FetchFields, command: Command, at: Position, effects: Effects): Outcome {
     const { consumers, windows, flows } = this.#jobs.queues;
-    const { most = 0, wait_ms = 0, lock_ms = 0, token, worker } = options;
+    const { most = 0, wait_ms = 0, lock_ms = 0, token, worker, notify } = options;
     const [count, left_ms] = windows.get(queue, at);
     const limiter = this.#jobs.globalLimitOf(queue, at) ?? options.limiter;
     const allowed = limiter === undefined ? most : Math.max(1, limiter[0]) - count;
     if (most === 0 || allowed <= 0) return encodeResult(left_ms);
-    // A waiter stores neither a limiter nor a token, so its worker fetches the job with its next command.
-    const mode = wait_ms > 0 && (limiter ?? token) !== undefined ? CONSUME_MODES.notify : CONSUME_MODES.work;
     const messages_max = Math.min(most, allowed, bullmq_jobs_per_command_max.value);
     const duration_ms = lock_ms || this.#lifecycle.settings.get(queue).visibility_ms;
     const visibility_ms = visibilityOfLock(duration_ms);
-    const outcome = consumers.consume(queue, { mode, messages_max, visibility_ms }, wait_ms, command, at, effects);
+    // A waiter stores neither a limiter nor a token, so its worker fetches the job with its next command.
+    const mode = wait_ms > 0 && (limiter ?? token) !== undefined ? CONSUME_MODES.notify : CONSUME_MODES.work;
+    const request = { mode, messages_max, visibility_ms };
+    // A rate-limited worker can mistake its own notification for the timeout of a short wait, and wait again.
+    const canYield = mode === CONSUME_MODES.notify && limiter === undefined && at.rulesVersion >= RULES_V10;
+    const outcome = notify
+      ? consumers.fetchOrAwaitNotification(queue, request, wait_ms, command, at, effects)
+      : consumers.consume(queue, request, wait_ms, command, at, effects, canYield);
     if ((limiter ?? token ?? worker) === undefined) return outcome;
     let started = 0;
     for (const [id, delivery] of consumers.receiptsOf(command)) {

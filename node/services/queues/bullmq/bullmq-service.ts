@@ -93,6 +93,7 @@ export class BullMQService implements GroupService<typeof BULLMQ_SERVICE> {
       return queue === name && (due ?? children ?? dedup ?? this.jobs.find(name, id)) === undefined;
     };
     if (!readArgument('bullmq.add', body)?.jobs.some((job) => isReady(BULLMQ_JOB.toFields(job)))) return undefined;
+    consumers.wokenEarly.add(waiter);
     return { session: waiter.session, lane: waiter.lane, others: consumers.waiterCountOf(name) > 1 };
   }
 

@@ -8,6 +8,7 @@ import { hasBudget, TIMERS_PER_ENTRY_MAX, withinBudget } from '../../../engine/e
 import { type DeliveryTuple, NULL_VALUE, writeDeliveries, writeMessage } from '../../../engine/fast-codec.js';
 import { RESPONSE_FORGOTTEN } from '../../../engine/lanes.js';
 import type { RecentNames } from '../../../engine/recent-names.js';
+import { RULES_V10 } from '../../../engine/rules.js';
 import {
   type Command,
   type CommandId,
@@ -77,6 +78,8 @@ export function openQueueWaiters(tables: Tables): WaitQueues {
 
 export class Consumers implements JobFeature, Reservations {
   readonly endedSessions: EndedSessions;
+  /** The waiters that this leader has woken for jobs that are not committed yet. No log entry may depend on it. */
+  readonly wokenEarly = new WeakSet<Waiter>();
   readonly #lifecycle: MessageLifecycle;
   readonly #messages: MessageStore;
   /** Commands that wait for messages. None waits while it can receive a message, unless its queue is deferred. */
@@ -131,11 +134,14 @@ export class Consumers implements JobFeature, Reservations {
     return this.#waiters.lengthOf(queue);
   }
 
-  /** Returns the queue's first waiter, if the next job will only notify it. */
-  findNextNotified(queue: string): CommandId | undefined {
-    const waiter = this.#waiters.first(queue);
-    const isNotified = waiter !== undefined && this.#requestOf(waiter).mode === CONSUME_MODES.notify;
-    return isNotified && availableConcurrency(this.#lifecycle, queue) > 0 ? waiter : undefined;
+  /** Returns the queue's first waiter that has had no early wakeup, if a further job will only notify it. */
+  findNextNotified(queue: string): Waiter | undefined {
+    let scansLeft = Math.min(availableConcurrency(this.#lifecycle, queue), SCANNED_WAITERS_MAX);
+    for (const waiter of this.#waiters.waitersFor(queue)) {
+      if (scansLeft-- <= 0 || this.#requestOf(waiter).mode !== CONSUME_MODES.notify) break;
+      if (!this.wokenEarly.has(waiter)) return waiter;
+    }
+    return undefined;
   }
 
   /** True if workers wait, but quarantines would keep all of them from receiving `job` even if it were ready. */
@@ -272,21 +278,49 @@ export class Consumers implements JobFeature, Reservations {
     command: Command,
     at: Position,
     effects: Effects,
+    canYield = false,
   ): Outcome {
     const request = {
       mode: requested.mode,
       messages_max: Math.min(requested.messages_max, declaredLimits.messages_per_command_max.value),
       visibility_ms: requested.visibility_ms || this.#lifecycle.settings.get(queue).visibility_ms,
     };
-    const outcome = this.deliverOrWait(queue, command, request, wait_ms, at, effects);
-    if (wait_ms === 0 && this.#notified.countOf(queue) > 0) {
-      this.#notified.add(queue, -1, at);
+    const outcome = this.deliverOrWait(queue, command, request, wait_ms, at, effects, canYield);
+    const notifiedCount = this.#notified.countOf(queue);
+    if (notifiedCount === 0) return outcome;
+    // If the command took the jobs of other notified workers, the next job must not count on those workers.
+    const surplus = at.rulesVersion < RULES_V10 ? 0 : notifiedCount - this.#readyCountOf(queue);
+    const released = Math.max(surplus, wait_ms === 0 ? 1 : 0);
+    if (released > 0) {
+      this.#notified.add(queue, -released, at);
       this.serveWaiters(queue, at, effects);
     }
     return outcome;
   }
 
-  /** Delivers messages to the command. If none is available, it waits for up to `wait_ms`, or responds if that is 0. */
+  /**
+   * Delivers the ready jobs, but leaves one for each other notified worker. If it delivers none, the command waits for
+   * a notification, so that a worker whose job is gone needs no further log entry.
+   */
+  fetchOrAwaitNotification(
+    queue: string,
+    request: ConsumeRequest,
+    wait_ms: number,
+    command: Command,
+    at: Position,
+    effects: Effects,
+  ): Outcome {
+    const share = Math.max(1, this.#readyCountOf(queue) - this.#notified.countOf(queue) + 1);
+    const fetch = { ...request, mode: CONSUME_MODES.work, messages_max: Math.min(request.messages_max, share) };
+    const outcome = this.consume(queue, fetch, 0, command, at, effects);
+    if (outcome.form !== 'result' || outcome.isReserved) return outcome;
+    return this.deliverOrWait(queue, command, { ...request, mode: CONSUME_MODES.notify }, wait_ms, at, effects);
+  }
+
+  /**
+   * Delivers messages to the command. If none is available, it waits for up to `wait_ms`, or responds if that is 0. With
+   * `canYield`, it also waits if it would overtake other waiters for jobs that notified workers are about to fetch.
+   */
   deliverOrWait(
     queue: string,
     command: Command,
@@ -294,11 +328,14 @@ export class Consumers implements JobFeature, Reservations {
     wait_ms: number,
     at: Position,
     effects: Effects,
+    canYield = false,
   ): Outcome {
     const waiterCount = this.#waiters.lengthOf(queue);
-    const choice = this.#lifecycle.expireFirstReady(queue, at)
-      ? this.#chooseDelivery(queue, command.session, request, waiterCount)
-      : 'later';
+    const isUnneeded = canYield && waiterCount > 0 && this.#areEnoughNotified(queue);
+    const choice =
+      this.#lifecycle.expireFirstReady(queue, at) && !isUnneeded
+        ? this.#chooseDelivery(queue, command.session, request, waiterCount)
+        : 'later';
     const outcome = this.#deliverMessages(queue, command, request, choice, false, at);
     if (outcome !== undefined) {
       // Other workers were held back until the quarantined message was delivered.
@@ -466,11 +503,7 @@ export class Consumers implements JobFeature, Reservations {
     const hasReadyMessages = this.#lifecycle.partitions.hasNextReady(queue);
     let waitersAhead = 0;
     let scanned = 0;
-    const notifiedCount = this.#notified.countOf(queue);
-    const areEnoughNotified =
-      notifiedCount > 0 &&
-      notifiedCount >=
-        Math.min(this.#messages.find(queue)?.readyCount ?? 0, availableConcurrency(this.#lifecycle, queue));
+    const areEnoughNotified = this.#areEnoughNotified(queue);
     for (const waiter of this.#waiters.waitersFor(queue)) {
       const request = this.#requestOf(waiter);
       const isNeeded = !areEnoughNotified || request.mode !== CONSUME_MODES.notify;
@@ -480,6 +513,15 @@ export class Consumers implements JobFeature, Reservations {
       if (++scanned >= SCANNED_WAITERS_MAX) return undefined;
     }
     return undefined;
+  }
+
+  #areEnoughNotified(queue: string): boolean {
+    const count = this.#notified.countOf(queue);
+    return count > 0 && count >= Math.min(this.#readyCountOf(queue), availableConcurrency(this.#lifecycle, queue));
+  }
+
+  #readyCountOf(queue: string): number {
+    return this.#messages.find(queue)?.readyCount ?? 0;
   }
 
   /** Notifies job event listeners, and serves woken queues and the workers that a quarantine had held back. */

@@ -28,7 +28,7 @@ export class NotifiedWorkers {
     return this.#rows.size === 0 ? 0 : (this.#rows.get(queue)?.count ?? 0);
   }
 
-  add(queue: string, change: 1 | -1, { time }: Instant): void {
+  add(queue: string, change: number, { time }: Instant): void {
     const { count = 0, deadline = time + NOTIFICATION_TIMEOUT_MS } = this.#rows.get(queue) ?? {};
     if (count + change > 0) this.#rows.put(queue, { count: count + change, deadline });
     else this.#rows.delete(queue);

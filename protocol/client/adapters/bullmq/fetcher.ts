@@ -24,6 +24,8 @@ export type Delivered = ResultOf<'queue.work'>[number];
 /** A job, or the ms until the rate limiter's window ends. */
 export type Fetched = Delivered | number;
 
+type WorkResponse = ResultOf<'bullmq.work'>;
+
 interface Request {
   readonly settlement?: BullMQSettlement;
   /** The token of the settled job. */
@@ -60,6 +62,8 @@ const SCHEDULING_POLL_MS = 10;
  * arrives. The margin is small, because a slow disk can delay every response by three syncs.
  */
 const RESPONSE_MS_MAX = CONFIRMATION_MS_MAX - 3000;
+/** After a cluster with nodes of release 0.9.0 has refused the option `notify`, fetches omit it for this time. */
+const NOTIFY_RETRY_MS = 60_000;
 /** The errors that one lock or result can cause. */
 const SETTLEMENT_ERROR_CODES = ['WRONG_STATE', 'NO_SPACE', 'INVALID'] as const;
 
@@ -151,24 +155,33 @@ export class Fetcher {
   /** BullMQ's wait gets the error. */
   readonly #startWait = (): void => void this.#sendWait([], 1, () => {}).catch(() => {});
 
-  /** Runs the settlements and waits for jobs for `wanted` slots. Calls `onPending` if the queue has none. */
-  async #sendWait(settlements: BullMQSettlement[], wanted: number, onPending: () => void): Promise<void> {
+  /**
+   * Runs the settlements and waits for jobs for `wanted` slots. Calls `onPending` if the queue has none. With
+   * `onFetched`, the command first fetches the ready jobs, and passes on the response unless it has waited.
+   */
+  async #sendWait(
+    settlements: BullMQSettlement[],
+    wanted: number,
+    onPending: () => void,
+    onFetched?: (response: WorkResponse) => void,
+  ): Promise<void> {
     const idleWait = this.#idleWait;
     let sent_ms = performance.now();
-    const kind = this.#planner.chooseWait(settlements.length > 0);
-    const fields =
-      kind === 'delivering'
+    const kind = onFetched ? 'notifying' : this.#planner.chooseWait(settlements.length > 0);
+    const fields = onFetched
+      ? { most: wanted, wait_ms: NOTIFYING_WAIT_MS, notify: true }
+      : kind === 'delivering'
         ? { most: wanted - 1 + this.#slots.countToFetch(sent_ms), wait_ms: DELIVERING_WAIT_MS }
         : { most: 1, wait_ms: NOTIFYING_WAIT_MS, token: '' };
-    const command = idleWait.begin(settlements.length > 0 ? 'settling' : 'sent');
+    const command = idleWait.begin(settlements.length > 0 || onFetched ? 'settling' : 'sent');
     const { controller } = command;
     const { timeout_ms, signal } = this.#queue.options;
     const forget = onAbort(signal, () => controller.abort());
-    // The timeout applies to the settlements, and not to the wait after them.
+    // The timeout applies to the settlements and the fetch, and not to the wait after them.
     const timeOut = () => controller.abort(new ConcordError('TIMEOUT', `no response within ${timeout_ms} ms`));
-    const timer = settlements.length > 0 ? setTimeout(timeOut, timeout_ms) : undefined;
+    const timer = command.stage === 'settling' ? setTimeout(timeOut, timeout_ms) : undefined;
     const options = { timeout_ms: TIMEOUT_MS_MAX, signal: controller.signal };
-    let response: ResultOf<'bullmq.work'>;
+    let response: WorkResponse;
     try {
       // A further `await` would let the response of a later fetch overtake this one.
       response = await this.#queue.command('bullmq.work', this.#toArgument(settlements, fields), options, {
@@ -187,7 +200,7 @@ export class Fetcher {
       });
     } catch (error) {
       // The caller of a refused settlement gets its error, which must not also fail BullMQ's wait.
-      const isRefused = command.stage === 'settling' && hasCode(error, ...SETTLEMENT_ERROR_CODES);
+      const isRefused = command.stage === 'settling' && hasCode(error, 'UNKNOWN_COMMAND', ...SETTLEMENT_ERROR_CODES);
       idleWait.end(command, isRefused ? undefined : error);
       if (isRefused) idleWait.wake();
       throw hasCode(controller.signal.reason, 'TIMEOUT') ? controller.signal.reason : error;
@@ -199,14 +212,33 @@ export class Fetcher {
     const jobs = typeof response === 'number' ? [] : response;
     const hasWaited = command.stage === 'pending';
     const wasBrief = performance.now() - sent_ms < DELIVERING_WAIT_MS;
-    if (jobs.length > 0) {
+    if (onFetched && !hasWaited) {
+      onFetched(response);
+      if (idleWait.hasListeners) idleWait.ensure(this.#startWait, 0);
+    } else if (jobs.length > 0) {
       this.#receive(jobs, fields.most, sent_ms);
       this.#planner.onWaitDelivered(hasWaited || this.#isQueueEmpty);
       this.#awaitTakers();
       idleWait.wake();
       if (hasWaited || settlements.length === 0) this.#storeWorkerName(jobs);
-    } else if (this.#planner.onWaitEmpty(kind, { hasWaited, wasBrief }) === 'fetch') idleWait.notify();
-    else if (idleWait.hasListeners) idleWait.ensure(this.#startWait, 0);
+    } else if (this.#planner.onWaitEmpty(kind, { hasWaited, wasBrief }) === 'fetch') {
+      if (!command.isReplaced) idleWait.notify();
+    } else if (idleWait.hasListeners) idleWait.ensure(this.#startWait, 0);
+  }
+
+  /** Fetches jobs. If another worker has taken them, the command waits on, and BullMQ's next wait adopts it. */
+  async #fetchOrWait(most: number, fetchOnly: () => Promise<WorkResponse>): Promise<WorkResponse> {
+    const replaced = this.#idleWait.replace();
+    try {
+      return await new Promise((resolve, reject) => this.#sendWait([], most, () => resolve([]), resolve).catch(reject));
+    } catch (error) {
+      if (!hasCode(error, 'UNKNOWN_COMMAND', 'INVALID')) throw error;
+      this.#queue.shared.notifyRefusedUntil_ms = performance.now() + NOTIFY_RETRY_MS;
+      return await fetchOnly();
+    } finally {
+      // Only a wrongly predicted wakeup leaves the wait open. An abort builds an error, which would delay every job.
+      if (!replaced?.hasEnded) replaced?.controller.abort();
+    }
   }
 
   /** A waiting command does not store its worker's name. The job need not wait for this write. */
@@ -301,18 +333,22 @@ export class Fetcher {
     try {
       if (tokens.length > 0 && !isFilling && manualToken === undefined && this.#canSettleAndWait)
         return await this.#settleAndWait(requests, settlements, tokens.length);
-      const argument = this.#toArgument(settlements, { most, token: manualToken });
-      const jobs = await this.#queue.command('bullmq.work', argument, undefined, {
-        // Running processors keep a closed client's session, whose end would otherwise return these jobs.
-        runsWhileClosing: most === 0 && settlements.every(([, action]) => action === 'return'),
-        onUploaded: () => {
-          sent_ms = performance.now();
-        },
-      });
+      const canWait = most > 0 && settlements.length === 0 && this.#canFetchAndWait;
+      const fetch = () =>
+        this.#queue.command('bullmq.work', this.#toArgument(settlements, { most, token: manualToken }), undefined, {
+          // Running processors keep a closed client's session, whose end would otherwise return these jobs.
+          runsWhileClosing: most === 0 && settlements.every(([, action]) => action === 'return'),
+          onUploaded: () => {
+            sent_ms = performance.now();
+          },
+        });
+      const jobs = await (canWait ? this.#fetchOrWait(most, fetch) : fetch());
       const now_ms = performance.now();
       const isOwn = typeof jobs !== 'number' && manualToken === undefined;
       if (isOwn) this.#receive(jobs, most, sent_ms);
-      if (most > 0) this.#onFetched(isOwn && jobs.length > 0);
+      // A fetch that has become the wait can already have the next notification.
+      if (most > 0 && !canWait) this.#idleWait.onFetched();
+      if (most > 0) this.#planner.onFetched({ hasJobs: isOwn && jobs.length > 0, isQueueEmpty: this.#isQueueEmpty });
       for (const { endedToken = '', token, signal, resolve } of requests) {
         this.#slots.onEnded(endedToken, now_ms);
         if (isOwn) resolve(token === undefined || signal?.aborted ? 0 : this.#take(token));
@@ -329,9 +365,9 @@ export class Fetcher {
     }
   }
 
-  #onFetched(hasJobs: boolean): void {
-    this.#idleWait.onFetched();
-    this.#planner.onFetched({ hasJobs, isQueueEmpty: this.#isQueueEmpty });
+  get #canFetchAndWait(): boolean {
+    const isSupported = performance.now() >= this.#queue.shared.notifyRefusedUntil_ms;
+    return isSupported && this.#planner.canFetchAndWait && this.#idleWait.canFetchAndWait;
   }
 
   get #canSettleAndWait(): boolean {

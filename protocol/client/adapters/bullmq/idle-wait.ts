@@ -9,8 +9,11 @@ const { setImmediate, setTimeout, clearTimeout } = globalThis;
 
 export interface WaitingCommand {
   readonly controller: AbortController;
-  /** `settling`: the command also ends attempts, which a cancellation must not undo. */
+  /** `settling`: the command also ends attempts or fetches jobs, which a cancellation must not undo. */
   stage: 'settling' | 'sent' | 'pending';
+  /** True if a fetch has followed the command's early wakeup, so that its end needs no further fetch. */
+  isReplaced?: boolean;
+  hasEnded?: boolean;
 }
 
 export class IdleWait {
@@ -31,6 +34,11 @@ export class IdleWait {
 
   get hasCommand(): boolean {
     return this.#command !== undefined;
+  }
+
+  /** True if a fetch can become the wait. After an early wakeup, the current command is about to end. */
+  get canFetchAndWait(): boolean {
+    return this.#command === undefined || (this.#isNotified && this.#command.stage === 'pending');
   }
 
   /** True if the cluster has no job for the worker, and will report the next one. */
@@ -54,6 +62,15 @@ export class IdleWait {
     return this.#command;
   }
 
+  /** Makes room for a fetch that can become the wait. The caller must abort the returned command after that fetch. */
+  replace(): WaitingCommand | undefined {
+    const command = this.#command;
+    if (command !== undefined) command.isReplaced = true;
+    this.#command = undefined;
+    this.#isNotified = false;
+    return command;
+  }
+
   onPending(command: WaitingCommand): void {
     if (command.stage === 'settling') setImmediate(this.#cancelIfUnused);
     command.stage = 'pending';
@@ -61,6 +78,7 @@ export class IdleWait {
 
   /** `error` is the command's failure, if it has one. */
   end(command: WaitingCommand, error?: unknown): void {
+    command.hasEnded = true;
     if (this.#command !== command) return;
     this.#command = undefined;
     if (error !== undefined) for (const end of this.#listeners) end(error);

@@ -27,6 +27,10 @@ export class WaitPlanner {
     return this.#forecast !== 'backlog' && !this.#isManual;
   }
 
+  get canFetchAndWait(): boolean {
+    return !this.#isManual;
+  }
+
   get shouldDeferWait(): boolean {
     return this.#forecast === 'contended' && !this.#areJobsFrequent;
   }

@@ -3,10 +3,11 @@
 import 'bullmq';
 import type { Job, Processor, Queue, WorkerOptions } from 'bullmq';
 import { expect } from 'chai';
+import { RULES_V9, RULES_V10 } from '../../../../node/engine/rules.js';
 import { explainEntry } from '../../../../node/state-machine/explain.js';
-import type { SimulatedCluster } from '../../cluster/cluster.js';
+import { SimulatedCluster } from '../../cluster/cluster.js';
 import { loadBullMQ } from '../../workloads/features/bullmq-backend-loader.js';
-import { leaderOf, STEP_TIMEOUT_MS, startCluster } from '../scenario-helpers.js';
+import { leaderOf, makeLeader, STEP_TIMEOUT_MS, startCluster } from '../scenario-helpers.js';
 import {
   ALL_PERMISSIONS,
   DisruptedCluster,
@@ -20,6 +21,8 @@ const OPTIONS = { connection: {} };
 const SETTLE_MS = 2000;
 const JOB_INTERVAL_MS = 300;
 const JOBS = 10;
+
+const isWork = (entry: string) => entry.includes('fetch');
 
 describe('a fleet of BullMQ workers', () => {
   let cluster: SimulatedCluster;
@@ -157,11 +160,62 @@ describe('a fleet of BullMQ workers', () => {
     });
   });
 
+  describe('while it is busy', () => {
+    const WORKERS = 12;
+    const BUSY_JOBS = 100;
+    let producers: Queue[];
+
+    beforeEach(async () => {
+      producers = [queue];
+      for (const name of ['p1', 'p2', 'p3']) producers.push(new (await startProcess(name)).Queue('q0', OPTIONS));
+      for (let i = 0; i < WORKERS; i++) await startWorkers(`w${i}`, { concurrency: 5 });
+      // A worker publishes its id with its first job.
+      for (let i = 0; i < WORKERS; i++) {
+        await cluster.result((producers[i % producers.length] as Queue).add('job', {}));
+        await cluster.advance(JOB_INTERVAL_MS);
+      }
+      started = [];
+      // As on a loaded machine, further jobs arrive while a woken worker's fetch is on its way.
+      cluster.network.delay_ms = { min: 1, spread: 2 };
+    });
+
+    for (const rate of [5, 20, 40])
+      it(`needs at most 3.1 entries per job at ${rate} jobs/s`, async () => {
+        const random = cluster.streams.get('arrivals');
+        const { entries } = await costOf(async () => {
+          for (let i = 0; i < BUSY_JOBS; i++) {
+            void producers[i % producers.length]?.add('job', {});
+            await cluster.advance((-Math.log(1 - random.uint32() / 2 ** 32) * 1000) / rate);
+          }
+          await cluster.advance(JOB_INTERVAL_MS);
+        });
+        expect(started).to.have.length(BUSY_JOBS);
+        expect(entries.length).to.be.at.most(3.1 * BUSY_JOBS);
+      });
+
+    it('wakes one worker for each of several simultaneous jobs before they commit', async () => {
+      for (const producer of producers) void producer.add('job', {});
+      const { entries } = await costOf(() => cluster.advance(JOB_INTERVAL_MS));
+      expect([new Set(started).size, entries.length]).to.deep.equal([producers.length, 3 * producers.length]);
+    });
+  });
+
+  it('needs one entry for a woken worker whose job is gone, and wakes that worker for the next job', async () => {
+    await startWorkers('a');
+    cluster.processOf('a').blockEventLoop();
+    await cluster.result((await add()).remove());
+    cluster.processOf('a').resume();
+    expect((await costOf(() => cluster.advance(SETTLE_MS))).entries.filter(isWork)).to.have.length(1);
+    await add();
+    await cluster.advance(100);
+    expect(started).to.deep.equal(['a']);
+  });
+
   it('starts a backlog in growing steps, also while a new worker publishes its id', async () => {
     await cluster.result(queue.addBulk(Array.from({ length: 100 }, () => ({ name: 'job', data: {} }))));
     const { entries } = await costOf(() => startWorkers('a', { concurrency: 100 }, 60_000));
     expect(started).to.have.length(100);
-    expect(entries.filter((entry) => entry.includes('fetch')).length).to.be.at.most(12);
+    expect(entries.filter(isWork).length).to.be.at.most(12);
   });
 
   describe('with listeners', () => {
@@ -280,6 +334,38 @@ describe('a fleet of BullMQ workers', () => {
       expect(await cluster.result(job.getState())).to.equal('completed');
       expect(await cluster.result((await add()).getState())).to.equal('waiting');
     });
+  });
+});
+
+describe('idle BullMQ workers during an upgrade from release 0.9.0', () => {
+  it('run each job before and after the rules switch, and report no error', async () => {
+    const cluster = new SimulatedCluster(1, {});
+    cluster.machine('n3').entriesVersion = RULES_V9;
+    cluster.start(...cluster.ids);
+    await makeLeader(cluster, 'n1', 'c', 's0');
+    const { Queue, Worker } = loadBullMQ(cluster, await cluster.result(cluster.client('a')));
+    const queue = new Queue('q0', OPTIONS);
+    const errors = new ErrorLog();
+    let runs = 0;
+    for (let i = 0; i < 3; i++) new Worker('q0', async () => runs++, OPTIONS).on('error', errors.onError);
+    const runJobs = async () => {
+      await cluster.advance(SETTLE_MS);
+      for (const expected of [runs + 1, runs + 2, runs + 3]) {
+        await cluster.result(queue.add('job', {}));
+        await cluster.advance(100);
+        expect(runs).to.equal(expected);
+      }
+      return cluster.replica('n1', 's0')?.machine.rules.version;
+    };
+    expect(await runJobs()).to.equal(RULES_V9);
+    cluster.kill('n3');
+    cluster.machine('n3').entriesVersion = RULES_V10;
+    cluster.start('n3');
+    expect(await runJobs()).to.equal(RULES_V10);
+    // The workers now try the refused option again.
+    await cluster.advance(60_000);
+    await runJobs();
+    expect(errors.codes).to.deep.equal([]);
   });
 });
 

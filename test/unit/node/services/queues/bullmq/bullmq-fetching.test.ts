@@ -1,23 +1,24 @@
 /** Tests how idle BullMQ workers are notified, and how they return jobs that they have not started. */
 import { expect } from 'chai';
+import { RULES_V9, RULES_V10 } from '../../../../../../node/engine/rules.js';
 import { NOTIFICATION_TIMEOUT_MS } from '../../../../../../node/services/queues/consumers/notified-workers.js';
 import { LIMITS } from '../../../../../../protocol/limits.js';
-import { fromPairs } from '../../../../../../protocol/schema/primitives/named-values.js';
+import type { ArgumentOf } from '../../../../../../protocol/schema/operations.js';
+import { fromPairs, toPairs } from '../../../../../../protocol/schema/primitives/named-values.js';
+import type { FetchFields } from '../../../../../../protocol/schema/services/queues/bullmq.js';
 import { bullMQJob, settlement } from '../../../../../support/services/bullmq-jobs.js';
 import { BullMQShard, NOW, QUEUE } from '../../../../../support/services/bullmq-shard.js';
 
-function withIdleWorkers(count: number): BullMQShard {
-  const shard = new BullMQShard();
-  for (let i = 0; i < count; i++)
-    shard.send('bullmq.work', [
-      NOW,
-      [],
-      [
-        ['most', 1],
-        ['wait_ms', 60_000],
-        ['token', ''],
-      ],
-    ]);
+/** Returns the number of delivered jobs, or 'PENDING'. */
+function work(shard: BullMQShard, fields: FetchFields) {
+  const pairs = toPairs<ArgumentOf<'bullmq.work'>[2][number]>({ most: 1, wait_ms: 60_000, ...fields });
+  const response = shard.send('bullmq.work', [NOW, [], pairs]);
+  return Array.isArray(response) ? response.length : response;
+}
+
+function withIdleWorkers(count: number, rulesVersion?: number): BullMQShard {
+  const shard = new BullMQShard({}, rulesVersion);
+  for (let i = 0; i < count; i++) work(shard, { token: '' });
   return shard;
 }
 const waiterCountOf = (shard: BullMQShard) => fromPairs(shard.send('queue.why', [])).waiters;
@@ -39,6 +40,64 @@ describe('idle BullMQ workers', () => {
 
   it("can outnumber the window of their session's commands", () => {
     expect(waiterCountOf(withIdleWorkers(LIMITS.window_max + 1))).to.equal(LIMITS.window_max + 1);
+  });
+});
+
+describe('a BullMQ worker that starts to wait while another one is notified of the only job', () => {
+  function withNotifiedWorker(idleWorkers: number, rulesVersion = RULES_V10): BullMQShard {
+    const shard = withIdleWorkers(idleWorkers, rulesVersion);
+    shard.add(bullMQJob('a'));
+    return shard;
+  }
+
+  it('waits behind the other idle workers, and is notified in its turn if no worker fetches', () => {
+    const shard = withNotifiedWorker(2);
+    expect(work(shard, { token: '' })).to.equal('PENDING');
+    expect([0, 1, 1].map((periods) => waiterCountOf(shard.pass(periods * NOTIFICATION_TIMEOUT_MS)))).to.eql([2, 1, 0]);
+  });
+
+  for (const [condition, idleWorkers, rulesVersion, fields] of [
+    ['under the rules of release 0.9.0', 2, RULES_V9, {}],
+    ['if no other worker waits', 1, RULES_V10, {}],
+    ['if it has a rate limit', 2, RULES_V10, { limiter: [5, 1000] }],
+  ] satisfies [string, number, number, FetchFields][])
+    it(`is notified immediately ${condition}`, () => {
+      expect(work(withNotifiedWorker(idleWorkers, rulesVersion), { token: '', ...fields })).to.equal(0);
+    });
+});
+
+describe('a BullMQ fetch that takes the jobs of several notified workers', () => {
+  for (const [rulesVersion, woken] of [
+    [RULES_V9, 0],
+    [RULES_V10, 1],
+  ] as const)
+    it(`makes the next job wake ${woken} further workers under rules ${rulesVersion}`, () => {
+      const shard = withIdleWorkers(3, rulesVersion);
+      shard.add(bullMQJob('a'), bullMQJob('b'));
+      shard.fetch(2);
+      shard.add(bullMQJob('c'));
+      expect(waiterCountOf(shard.pass())).to.equal(1 - woken);
+    });
+});
+
+describe('a BullMQ fetch with `notify`', () => {
+  it('leaves one job for each other notified worker', () => {
+    const shard = withIdleWorkers(3, RULES_V10);
+    shard.add(...[...'abcd'].map((id) => bullMQJob(id)));
+    expect([1, 2, 3].map(() => work(shard, { most: 5, notify: true }))).to.eql([2, 1, 1]);
+  });
+
+  it('waits if no job is ready, and then ends without the next job', () => {
+    const shard = withIdleWorkers(0, RULES_V10);
+    expect(work(shard, { notify: true })).to.equal('PENDING');
+    shard.add(bullMQJob('a'));
+    expect([waiterCountOf(shard.pass()), shard.list('waiting')]).to.eql([0, ['a']]);
+  });
+
+  it('counts its jobs against the rate limit', () => {
+    const shard = withIdleWorkers(0, RULES_V10);
+    shard.add(bullMQJob('a'), bullMQJob('b'));
+    expect([1, 2].map(() => work(shard, { notify: true, limiter: [1, 1000] }))).to.eql([1, 1000]);
   });
 });
 
