@@ -2,12 +2,16 @@
 import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { pathToFileURL } from 'node:url';
+import { setFlagsFromString } from 'node:v8';
 import { Script } from 'node:vm';
 import { crc32 } from 'node:zlib';
 import { limitHeapGrowth } from './heap.js';
 
 // V8 flags must be set before compiling, because the code cache depends on them.
 limitHeapGrowth();
+// A lone command runs about a thousand functions once or twice each. V8 would wait for 400 or more calls of each before
+// its first optimizing compiler runs. With 100, a node needs about a tenth less CPU time for its first 3,000 commands.
+setFlagsFromString('--invocation-count-for-maglev=100 --minimum-invocations-after-ic-update=100');
 
 export interface CompiledBundle {
   readonly isCacheAccepted: boolean;
