@@ -94,6 +94,8 @@ export interface NodeCacheHost {
   readonly peers: CachePeers;
   readonly shards: LocalShards;
   onStatusChanged(): void;
+  /** Requests a call of `serveReads`. */
+  onReadQueued(): void;
   /** True if the disks of this node and of all its peers are nearly full. */
   isLowOnSpace(key: string): boolean;
   /** True if this node's replica of the key's shard, if it has one, shows that no cache can own the key. */
@@ -127,6 +129,7 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
   readonly #peers: CachePeers;
   readonly #replication: BackupReplication;
   readonly #onStatusChanged: () => void;
+  readonly #onReadQueued: () => void;
   readonly #isLowOnSpace: (key: string) => boolean;
   readonly #replicasOf: (group: string) => readonly string[];
   readonly #onRead: (key: string) => void;
@@ -147,6 +150,7 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
     {
       nodes,
       onStatusChanged,
+      onReadQueued,
       peers,
       shards,
       isLowOnSpace,
@@ -158,6 +162,7 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
   ) {
     this.#peers = peers;
     this.#onStatusChanged = onStatusChanged;
+    this.#onReadQueued = onReadQueued;
     this.#isLowOnSpace = isLowOnSpace;
     this.#replicasOf = replicasOf;
     this.#onRead = onRead;
@@ -183,7 +188,12 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
   /** Hot path. Queues the read, to be served with all other reads at the end of the loop iteration. */
   read(client: Requester, message: CacheRead): void {
     if (!(message.flags & (READ_FLAGS.noValue | READ_FLAGS.ttl))) this.#onRead(message.key);
-    this.#queuedReads.push({ client, message });
+    if (this.#queuedReads.push({ client, message }) === 1) this.#onReadQueued();
+  }
+
+  /** True also after `serveReads`, if a response has let a request start that waited for its user's turn. */
+  get hasQueuedReads(): boolean {
+    return this.#queuedReads.length > 0;
   }
 
   /** Serves all reads of this loop iteration with one clock reading. Returns true if there were any. */

@@ -34,7 +34,7 @@ const SLOW_CACHE_CLOSE_MS = 500;
  */
 const CACHE_WRITE_IDLE_MS = 50;
 const CACHE_DRAIN_MS_MAX = 500;
-/** Loop iterations that only replicate commands or confirm reads skip the node's maintenance, and delay it by at most this long. */
+/** Loop iterations that only advance the Raft groups skip the node's maintenance, and delay it by at most this long. */
 const MAINTENANCE_DELAY_MS_MAX = 50;
 /** The requests and peer messages that only give the Raft groups work. */
 const REPLICATION_MESSAGES: ReadonlySet<MessageName> = new Set([
@@ -282,9 +282,8 @@ export class Node {
       client.noteCacheWrite(message.correlation);
     }
     serveRequest(this.#requestContext, client, message);
-    if (message.kind === 'cache_read') this.#subsystems.loop.wakeForResponses();
-    else if (REPLICATION_MESSAGES.has(message.kind)) this.#subsystems.loop.wakeForReplication();
-    else this.#subsystems.loop.wake();
+    if (REPLICATION_MESSAGES.has(message.kind)) this.#subsystems.loop.wakeForReplication();
+    else if (message.kind !== 'cache_read') this.#subsystems.loop.wake();
   }
 
   #notReadyError(): ConcordError | null {
@@ -373,6 +372,7 @@ export class Node {
     status.onIterationEnd(now);
     this.#isEndingIteration = false;
     this.#flushConnections();
+    if (this.cache.hasQueuedReads) this.#subsystems.loop.wakeForResponses();
     return Math.max(Math.min(this.#raftDeadline, status.deadline()), diskGuard.earliestWakeTime(now));
   }
 

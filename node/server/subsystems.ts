@@ -438,6 +438,7 @@ export class Subsystems {
     const host: NodeCacheHost = {
       nodes: () => [this.network.localAddress],
       onStatusChanged: this.notifyStatusChanged,
+      onReadQueued: () => this.loop.wakeForResponses(),
       isLowOnSpace: (key) => this.diskGuard.mustRejectCacheWrite(key, options.shards),
       shards: {
         has: (group) => groups.replica(group) !== undefined,
