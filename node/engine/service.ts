@@ -17,6 +17,12 @@ export interface Wakeup extends CommandId {
   readonly others: boolean;
 }
 
+/** The leader's applied index when it proposes a command, and the lowest log index that the command can get. */
+export interface ProposalIndexes {
+  readonly applied: number;
+  readonly expected: number;
+}
+
 export interface LogPosition {
   readonly index: number;
   readonly term: number;
@@ -236,7 +242,7 @@ export interface GroupService<D extends ServiceDeclaration = ServiceDeclaration>
   /** Predicts the recalls that a proposed command will cause, so that they can be sent before it is committed. */
   predictNotices?(command: ProposedCommand): readonly CacheNotice[];
   /** Predicts the worker that a proposed command will notify of a job, so that its fetch can share the commit. */
-  predictWakeup?(command: ProposedCommand): Wakeup | undefined;
+  predictWakeup?(command: ProposedCommand, indexes: ProposalIndexes): Wakeup | undefined;
   /**
    * Removes these commands from the service's wait queues; the caller responds to them. The service must remove all of
    * them before it serves other waiters, so that none of them is served because another was removed.

@@ -329,7 +329,9 @@ export class Replica {
 
   /** Lets an idle worker fetch the job of a proposed command early. A wrong prediction only costs an empty fetch. */
   wakeWorkerEarly(command: ProposedCommand): void {
-    const wakeup = this.raft.isLeader && this.#isRunning() ? this.#machine.predictWakeup(command) : undefined;
+    if (!this.raft.isLeader || !this.#isRunning()) return;
+    const expected = this.raft.log.last + this.#proposalQueue.length;
+    const wakeup = this.#machine.predictWakeup(command, { applied: this.#applied, expected });
     const client = wakeup && this.#connections.get(wakeup.session);
     if (wakeup === undefined || !client?.acceptsWakeups) return;
     client.push({ kind: 'wakeup', group: this.raft.id, ...wakeup });

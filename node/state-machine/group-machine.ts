@@ -24,6 +24,7 @@ import {
   type OperationProvider,
   type Outcome,
   type Position,
+  type ProposalIndexes,
   type ProposedCommand,
   type ReadStep,
   type Reservations,
@@ -300,8 +301,8 @@ export class GroupMachine {
     return [];
   }
 
-  predictWakeup(command: ProposedCommand): Wakeup | undefined {
-    return this.#wakingService?.predictWakeup?.(command);
+  predictWakeup(command: ProposedCommand, indexes: ProposalIndexes): Wakeup | undefined {
+    return this.#wakingService?.predictWakeup?.(command, indexes);
   }
 
   /**

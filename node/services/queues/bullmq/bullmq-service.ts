@@ -12,6 +12,7 @@ import type {
   Handlers,
   Outcome,
   Position,
+  ProposalIndexes,
   ProposedCommand,
   Wakeup,
 } from '../../../engine/service.js';
@@ -83,17 +84,20 @@ export class BullMQService implements GroupService<typeof BULLMQ_SERVICE> {
     };
   }
 
-  predictWakeup({ operation, name, body }: ProposedCommand): Wakeup | undefined {
+  predictWakeup(
+    { operation, name, body }: ProposedCommand,
+    { applied, expected }: ProposalIndexes,
+  ): Wakeup | undefined {
     if (operation !== OPERATIONS['bullmq.add'].number) return undefined;
     const { consumers } = this.jobs.queues;
-    const waiter = consumers.findNextNotified(name);
+    const waiter = consumers.findNextNotified(name, applied);
     if (waiter === undefined) return undefined;
     const isReady = ({ id, fields }: ReturnType<typeof BULLMQ_JOB.toFields>) => {
       const { queue = name, due, children, dedup } = fromPairs(fields);
       return queue === name && (due ?? children ?? dedup ?? this.jobs.find(name, id)) === undefined;
     };
     if (!readArgument('bullmq.add', body)?.jobs.some((job) => isReady(BULLMQ_JOB.toFields(job)))) return undefined;
-    consumers.wokenEarly.add(waiter);
+    consumers.wokenEarly.set(waiter, expected);
     return { session: waiter.session, lane: waiter.lane, others: consumers.waiterCountOf(name) > 1 };
   }
 

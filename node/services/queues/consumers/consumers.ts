@@ -78,8 +78,8 @@ export function openQueueWaiters(tables: Tables): WaitQueues {
 
 export class Consumers implements JobFeature, Reservations {
   readonly endedSessions: EndedSessions;
-  /** The waiters that this leader has woken for jobs that are not committed yet. No log entry may depend on it. */
-  readonly wokenEarly = new WeakSet<Waiter>();
+  /** The waiters that this leader has woken before a job's commit, and its log index. No entry may depend on it. */
+  readonly wokenEarly = new WeakMap<Waiter, number>();
   readonly #lifecycle: MessageLifecycle;
   readonly #messages: MessageStore;
   /** Commands that wait for messages. None waits while it can receive a message, unless its queue is deferred. */
@@ -134,12 +134,12 @@ export class Consumers implements JobFeature, Reservations {
     return this.#waiters.lengthOf(queue);
   }
 
-  /** Returns the queue's first waiter that has had no early wakeup, if a further job will only notify it. */
-  findNextNotified(queue: string): Waiter | undefined {
+  /** Returns the queue's first waiter that no unapplied job has woken, if a further job will only notify it. */
+  findNextNotified(queue: string, applied: number): Waiter | undefined {
     let scansLeft = Math.min(availableConcurrency(this.#lifecycle, queue), SCANNED_WAITERS_MAX);
     for (const waiter of this.#waiters.waitersFor(queue)) {
       if (scansLeft-- <= 0 || this.#requestOf(waiter).mode !== CONSUME_MODES.notify) break;
-      if (!this.wokenEarly.has(waiter)) return waiter;
+      if ((this.wokenEarly.get(waiter) ?? 0) <= applied) return waiter;
     }
     return undefined;
   }
@@ -318,8 +318,8 @@ export class Consumers implements JobFeature, Reservations {
   }
 
   /**
-   * Delivers messages to the command. If none is available, it waits for up to `wait_ms`, or responds if that is 0. With
-   * `canYield`, it also waits if it would overtake other waiters for jobs that notified workers are about to fetch.
+   * Delivers messages to the command. If none is available, it waits for up to `wait_ms`, or responds if that is 0.
+   * With `canYield`, it also waits if it would overtake other waiters for jobs that notified workers will fetch.
    */
   deliverOrWait(
     queue: string,

@@ -163,7 +163,7 @@ export class Fetcher {
     settlements: BullMQSettlement[],
     wanted: number,
     onPending: () => void,
-    onFetched?: (response: WorkResponse) => void,
+    onFetched?: (response: WorkResponse, sent_ms: number) => void,
   ): Promise<void> {
     const idleWait = this.#idleWait;
     let sent_ms = performance.now();
@@ -213,7 +213,7 @@ export class Fetcher {
     const hasWaited = command.stage === 'pending';
     const wasBrief = performance.now() - sent_ms < DELIVERING_WAIT_MS;
     if (onFetched && !hasWaited) {
-      onFetched(response);
+      onFetched(response, sent_ms);
       if (idleWait.hasListeners) idleWait.ensure(this.#startWait, 0);
     } else if (jobs.length > 0) {
       this.#receive(jobs, fields.most, sent_ms);
@@ -227,10 +227,20 @@ export class Fetcher {
   }
 
   /** Fetches jobs. If another worker has taken them, the command waits on, and BullMQ's next wait adopts it. */
-  async #fetchOrWait(most: number, fetchOnly: () => Promise<WorkResponse>): Promise<WorkResponse> {
+  async #fetchOrWait(
+    most: number,
+    fetchOnly: () => Promise<WorkResponse>,
+    onSent: (sent_ms: number) => void,
+  ): Promise<WorkResponse> {
     const replaced = this.#idleWait.replace();
     try {
-      return await new Promise((resolve, reject) => this.#sendWait([], most, () => resolve([]), resolve).catch(reject));
+      return await new Promise((resolve, reject) => {
+        const onFetched = (response: WorkResponse, sent_ms: number) => {
+          onSent(sent_ms);
+          resolve(response);
+        };
+        this.#sendWait([], most, () => resolve([]), onFetched).catch(reject);
+      });
     } catch (error) {
       if (!hasCode(error, 'UNKNOWN_COMMAND', 'INVALID')) throw error;
       this.#queue.shared.notifyRefusedUntil_ms = performance.now() + NOTIFY_RETRY_MS;
@@ -328,6 +338,9 @@ export class Fetcher {
     const tokens = requests.flatMap(({ token, signal }) => (signal?.aborted ? [] : (token ?? [])));
     const manualToken = requests.find(({ isManual }) => isManual)?.token;
     let sent_ms = performance.now();
+    const onSent = (at_ms: number) => {
+      sent_ms = at_ms;
+    };
     const isFilling = manualToken === undefined && tokens.length > 0 && settlements.length < requests.length;
     const most = tokens.length + (isFilling ? this.#slots.countToFetch(sent_ms) - 1 : 0);
     try {
@@ -338,11 +351,9 @@ export class Fetcher {
         this.#queue.command('bullmq.work', this.#toArgument(settlements, { most, token: manualToken }), undefined, {
           // Running processors keep a closed client's session, whose end would otherwise return these jobs.
           runsWhileClosing: most === 0 && settlements.every(([, action]) => action === 'return'),
-          onUploaded: () => {
-            sent_ms = performance.now();
-          },
+          onUploaded: () => onSent(performance.now()),
         });
-      const jobs = await (canWait ? this.#fetchOrWait(most, fetch) : fetch());
+      const jobs = await (canWait ? this.#fetchOrWait(most, fetch, onSent) : fetch());
       const now_ms = performance.now();
       const isOwn = typeof jobs !== 'number' && manualToken === undefined;
       if (isOwn) this.#receive(jobs, most, sent_ms);

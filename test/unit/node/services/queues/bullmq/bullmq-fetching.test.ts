@@ -2,8 +2,9 @@
 import { expect } from 'chai';
 import { RULES_V9, RULES_V10 } from '../../../../../../node/engine/rules.js';
 import { NOTIFICATION_TIMEOUT_MS } from '../../../../../../node/services/queues/consumers/notified-workers.js';
+import { encode } from '../../../../../../protocol/encoding/codec.js';
 import { LIMITS } from '../../../../../../protocol/limits.js';
-import type { ArgumentOf } from '../../../../../../protocol/schema/operations.js';
+import { type ArgumentOf, OPERATIONS } from '../../../../../../protocol/schema/operations.js';
 import { fromPairs, toPairs } from '../../../../../../protocol/schema/primitives/named-values.js';
 import type { FetchFields } from '../../../../../../protocol/schema/services/queues/bullmq.js';
 import { bullMQJob, settlement } from '../../../../../support/services/bullmq-jobs.js';
@@ -98,6 +99,22 @@ describe('a BullMQ fetch with `notify`', () => {
     const shard = withIdleWorkers(0, RULES_V10);
     shard.add(bullMQJob('a'), bullMQJob('b'));
     expect([1, 2].map(() => work(shard, { notify: true, limiter: [1, 1000] }))).to.eql([1, 1000]);
+  });
+});
+
+describe('the early wakeup of BullMQ workers', () => {
+  const add = {
+    operation: OPERATIONS['bullmq.add'].number,
+    session: 1,
+    name: QUEUE,
+    body: encode([NOW, [bullMQJob('a')], []]),
+  };
+
+  it('goes to the next worker while an earlier add is in flight, and to the first one again after that add', () => {
+    const { machine } = withIdleWorkers(3).pair;
+    const wake = (applied: number, expected: number) => machine.predictWakeup(add, { applied, expected })?.lane ?? 0;
+    const first = wake(10, 11);
+    expect([wake(10, 12), wake(11, 13), wake(13, 14)]).to.deep.equal([first + 1, first, first]);
   });
 });
 
