@@ -389,7 +389,7 @@ export class StateStorage {
       this.#balanceBodyMemory();
     }
     if (this.checkpoints.writeSlice()) this.#host.wake();
-    // Commands and their replication give a transfer no work. All other input makes the maintenance due.
+    // The messages and admin requests that give a transfer work make the maintenance due.
     if (isMaintenanceDue || isCheckDue || now >= this.#transfersDueAt) this.#transfersDueAt = this.#pollTransfers(now);
     const writtenBytes = this.#log.writtenBytes + this.snapshotReceiver.receivedBytes;
     this.reserve.onWritten(writtenBytes - this.#reportedBytes);

@@ -161,8 +161,8 @@ export class DiskSpaceGuard {
   }
 
   /**
-   * Called in each loop iteration. Transfers leaderships, or resigns them if the disk is full and that fails. Returns
-   * true while this node is low on space.
+   * Called before the Raft groups advance. Transfers leaderships, or resigns them if the disk is full and that fails.
+   * Returns true while this node is low on space.
    */
   poll(now: number): boolean {
     const isLow = this.#isLowOnSpace();

@@ -1,6 +1,6 @@
 /**
- * A durable write bypasses the caches. The CLI then fetches the cache line, so that the TUI shows MESI at work. The fetch
- * costs a log entry, and the next write must recall the line, so `increment` and `expire` fetch only in the TUI.
+ * A durable write bypasses the caches. The CLI then fetches the cache line, so that the TUI shows MESI at work. The
+ * fetch costs a log entry, and the next write must recall the line, so `increment` and `expire` fetch only in the TUI.
  */
 import type { CacheEntry } from '../../../../protocol/client/index.js';
 import type { CommandCall } from '../../../connection/command-call.js';

@@ -38,7 +38,7 @@ const NEW_JOB = {
   expire_ms: lifetime('How long after its delay the undelivered job expires, or `never`, which is the default.'),
 };
 const JOBS_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
-/** Limits a list to the jobs of one command. Zod checks the length last, and a body can have a million invalid items. */
+/** Limits a list to one command's jobs. Zod checks the length last, and a body can have a million invalid items. */
 export const bulkList = <Item extends z.ZodType>(list: z.ZodArray<Item>) =>
   z
     .preprocess((items) => (Array.isArray(items) ? items.slice(0, JOBS_MAX + 1) : items), list.max(JOBS_MAX))
