@@ -318,7 +318,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: 'node/server/node.ts',
-        before: 'if (!(error instanceof StorageError)) throw error;\n      this.#subsystems.fatal(error);',
+        before: 'if (!(error instanceof StorageError)) throw error;\n    this.#subsystems.fatal(error);',
         after: 'throw error;',
       },
     ],

@@ -122,7 +122,7 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
       {
         file: LOG_FORMAT_FILE,
         before:
-          '  if (bytes.readUInt32BE(0) !== crc32(bytes.subarray(4, length), crcSeed(segment, offset))) return null;\n',
+          '  if (readUint(bytes, 0, 4) !== crc32(bytes.subarray(4, length), crcSeed(segment, offset))) return null;\n',
         after: '',
       },
     ],
