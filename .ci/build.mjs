@@ -9,7 +9,7 @@ const SOURCE_DIRECTORIES = ['node', 'protocol', 'tui'];
 const PROJECT = '.ci/tsconfig.build.json';
 const BUILD_INFO = 'dist/.tsbuildinfo';
 const BUILT = 'dist/.built';
-/** The Node.js that ran the last build. The V8 code cache is valid only for that binary (node/runtime/code-cache.ts). */
+/** The Node.js that ran the last build. The V8 code cache is valid only for that binary (see `code-cache.ts`). */
 const BUILT_WITH = 'dist/.built-with';
 const COMPILED = /\.(js|js\.map|d\.ts)$/;
 const SOURCE = /\.tsx?$/;

@@ -1,8 +1,9 @@
 /**
  * Bundles each program into one file that replaces its main module in dist/, because a bundle loads several times
  * faster than hundreds of modules. Code that a program imports lazily (a screen, batch files) goes into separate files
- * in the same directory. The node's bundle is a script, so that it can use the V8 code cache (node/runtime/code-cache.ts). All
- * other modules remain as the compiler wrote them, for the library and the tests.
+ * in the same directory. The node's bundle is a script, so that it can use the V8 code cache
+ * (node/process/runtime/code-cache.ts). All other modules remain as the compiler wrote them, for the library and the
+ * tests.
  *
  * Of node/ and tui/, the package ships only the bundles and the node's launcher (`files` in package.json). A package
  * that only the bundles contain is therefore in `devDependencies`, and users do not install it.
@@ -23,7 +24,7 @@ const PROGRAMS = [
 ];
 
 const TESTING = 'tui/testing.ts';
-const SWAGGER_UI = 'dist/tui/tools/gateway/swagger-ui';
+const SWAGGER_UI = 'dist/tui/gateway/swagger-ui';
 
 const NODE = {
   program: 'node/program.ts',
@@ -139,7 +140,7 @@ export async function bundleProgram(program) {
   });
 }
 
-/** The bundle evaluates to the function that node/runtime/code-cache.ts calls. */
+/** The bundle evaluates to the function that node/process/runtime/code-cache.ts calls. */
 function bundleNode() {
   return bundle(NODE.program, {
     outfile: NODE.bundle,

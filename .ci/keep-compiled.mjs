@@ -3,7 +3,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { compile } from '../dist/node/runtime/code-cache.js';
+import { compile } from '../dist/node/process/runtime/code-cache.js';
 import { connect } from '../dist/protocol/client/index.js';
 import { findFreeAddresses } from '../dist/tui/supervisor/ports.js';
 

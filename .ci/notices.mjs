@@ -7,7 +7,7 @@ const PACKAGE_DIRECTORY = /^.*node_modules\/(?:@[^/]+\/)?[^/]+/;
 const NOTICE_FILE = /^(licen[cs]e|copying|notice)/i;
 const HEADER = 'The programs in this directory contain code of the following packages.';
 /** The package @fastify/swagger-ui contains the files of Swagger UI without their notice. */
-const SWAGGER_UI = `The files are in tui/tools/gateway/swagger-ui.
+const SWAGGER_UI = `The files are in tui/gateway/swagger-ui.
 
 Copyright SmartBear Software Inc. Licence: https://www.apache.org/licenses/LICENSE-2.0`;
 

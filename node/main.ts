@@ -5,7 +5,7 @@
 /** The concord-node executable. Runs the main program, from its bundle if one exists. */
 import { existsSync, readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
-import { compile } from './runtime/code-cache.js';
+import { compile } from './process/runtime/code-cache.js';
 
 // Keeps syncs, zero-filling and file reads from waiting for each other. The thread pool reads this variable on first
 // use. Node.js can use the pool to load this file, so the shell line above sets the variable too.
@@ -25,7 +25,7 @@ try {
   if (existsSync(bundlePath)) compile(bundlePath).run();
   else await import('./program.js');
 } catch (error) {
-  const explanation = (await import('./runtime/native-error.js')).explainNativeError(error);
+  const explanation = (await import('./process/runtime/native-error.js')).explainNativeError(error);
   if (explanation === null) throw error;
   process.stderr.write(`concord-node: ${explanation}\n`);
   process.exit(2);

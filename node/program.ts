@@ -11,15 +11,14 @@ import type { NodeState } from '../protocol/schema/node-state.js';
 import { describeExpiring } from '../protocol/tls/chain.js';
 import type { Credentials } from '../protocol/tls/credentials.js';
 import { DEFAULT_CACHE_SETTINGS } from './cache/node-cache.js';
-import { formatConfig, type ResolvedConfig, readHostEnvironment, resolveConfig } from './config/config.js';
-import { exitCodeOf, NODE_EXIT, TransientConfigError } from './config/exit-codes.js';
 import { createFaultyEnvironment } from './faults/injection.js';
-import { type NodeLog, openNodeLog } from './monitoring/log.js';
-import { isSystemdService, validateLogDestination } from './monitoring/log-destination.js';
-import { attachTerminal } from './monitoring/terminal-report.js';
-import { DEFAULT_RAFT_SETTINGS } from './raft/types.js';
-import { transferDummyBuffer } from './runtime/buffer-transfer.js';
-import { FAST_GROWTH_GARBAGE_BYTES, watchHeap } from './runtime/heap.js';
+import { formatConfig, type ResolvedConfig, readHostEnvironment, resolveConfig } from './process/config/config.js';
+import { exitCodeOf, NODE_EXIT, TransientConfigError } from './process/config/exit-codes.js';
+import { type NodeLog, openNodeLog } from './process/monitoring/log.js';
+import { isSystemdService, validateLogDestination } from './process/monitoring/log-destination.js';
+import { attachTerminal } from './process/monitoring/terminal-report.js';
+import { transferDummyBuffer } from './process/runtime/buffer-transfer.js';
+import { FAST_GROWTH_GARBAGE_BYTES, watchHeap } from './process/runtime/heap.js';
 import {
   checkBootstrap,
   checkOrigin,
@@ -28,12 +27,17 @@ import {
   recordOrigin,
   recordRestore,
   wouldBootstrap,
-} from './startup/bootstrap-guard.js';
-import { CertificateReloader, describeLockout, readCertificates } from './startup/certificate-reloader.js';
-import { MemberAddressWriter } from './startup/member-addresses.js';
-import { NodeRunner, type NodeRunnerHandlers } from './startup/node-runner.js';
-import { createRealEnvironment } from './startup/real-environment.js';
-import { type BootstrappedIdentity, checkSecondCluster, watchForFormerCluster } from './startup/second-cluster.js';
+} from './process/startup/bootstrap-guard.js';
+import { CertificateReloader, describeLockout, readCertificates } from './process/startup/certificate-reloader.js';
+import { MemberAddressWriter } from './process/startup/member-addresses.js';
+import { NodeRunner, type NodeRunnerHandlers } from './process/startup/node-runner.js';
+import { createRealEnvironment } from './process/startup/real-environment.js';
+import {
+  type BootstrappedIdentity,
+  checkSecondCluster,
+  watchForFormerCluster,
+} from './process/startup/second-cluster.js';
+import { DEFAULT_RAFT_SETTINGS } from './raft/types.js';
 
 /** Time limit of a graceful shutdown. The process then exits anyway, before the supervisor would kill it. */
 const SHUTDOWN_TIMEOUT_MS = 4500;
@@ -174,7 +178,7 @@ async function main(args: readonly string[]): Promise<void> {
       onNameNotStored: (error) => log.event('certificate name not stored', { error: error.message }),
     });
     process.on('SIGHUP', () => void certificate.reload());
-    const { askForTlsName } = await import('./startup/tls-name.js');
+    const { askForTlsName } = await import('./process/startup/tls-name.js');
     let clusterName = '';
     const learnName = async () => {
       clusterName ||= await askForTlsName(config, network.credentials);
@@ -190,7 +194,7 @@ async function main(args: readonly string[]): Promise<void> {
     }
     // Start the HTTP server first, so it can report while the node loads its data. If it fails, the node still runs.
     if (config.http !== '') {
-      const { serveHttp } = await import('./monitoring/http.js');
+      const { serveHttp } = await import('./process/monitoring/http.js');
       serveHttp(config.http, () => (isStopping ? null : (node?.node ?? null))).once('error', (error) => {
         log.event('http server failed', { address: config.http, error: error.message });
         printError(`concord-node ${config.id}: cannot serve /metrics, /healthz and /readyz yet: ${error.message}`);
@@ -199,7 +203,7 @@ async function main(args: readonly string[]): Promise<void> {
     const tls = credentials && (await setUpTls(credentials));
     let env = createRealEnvironment(tls);
     if (config.rejoin) {
-      config = await (await import('./startup/rejoin.js')).resolveRejoin(env, config);
+      config = await (await import('./process/startup/rejoin.js')).resolveRejoin(env, config);
       if (config.id !== resolved.config.id) log.event('replacement id', { id: config.id });
       checkBootstrap({ ...resolved, config });
     }
@@ -242,7 +246,7 @@ async function main(args: readonly string[]): Promise<void> {
     };
     if (config.from !== '') {
       const { id, cluster, data, from } = config;
-      const { restoreBackup, describeRestore } = await import('./startup/restore-backup.js');
+      const { restoreBackup, describeRestore } = await import('./process/startup/restore-backup.js');
       const advertisedAddress = config.advertise || config.listen;
       const shards = options.isShardCountDefault ? undefined : config.shards;
       const restored = await restoreBackup(env, { id, cluster, data, from, advertisedAddress, shards });
@@ -266,7 +270,7 @@ async function main(args: readonly string[]): Promise<void> {
       // Check the port before joining, because the cluster will connect to it even if another process listens there.
       const listenError = await probePort(config.listen);
       if (listenError !== null) throw portError(config.listen, listenError);
-      const { join } = await import('./startup/join.js');
+      const { join } = await import('./process/startup/join.js');
       const onRequest = () => terminal?.print(`waiting to join the cluster through ${config.join.join(', ')}`);
       // The members can have been unreachable when this node first asked for the name.
       if (await join(env, config, onRequest)) await tls?.learnName();
@@ -344,10 +348,11 @@ function errorCodeOf(error: Error): string {
 
 const [command, ...args] = process.argv.slice(2);
 if (command === 'recover' || command === 'verify-backup' || command === 'export-backup')
-  void import('./recover/commands.js').then(({ runOfflineCommand }) => runOfflineCommand(command, args));
-else if (command === 'setup') import('./setup/setup.js').then(({ setUp }) => setUp(args, main)).catch(exitWithError);
+  void import('./process/recover/commands.js').then(({ runOfflineCommand }) => runOfflineCommand(command, args));
+else if (command === 'setup')
+  import('./process/setup/setup.js').then(({ setUp }) => setUp(args, main)).catch(exitWithError);
 else if (command === 'reset')
-  import('./setup/reset.js').then(({ resetMachine }) => resetMachine(args)).catch(exitWithError);
+  import('./process/setup/reset.js').then(({ resetMachine }) => resetMachine(args)).catch(exitWithError);
 else void main(process.argv.slice(2));
 
 function exitWithError(error: Error): never {

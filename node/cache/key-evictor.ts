@@ -6,7 +6,7 @@
 import type { EvictableKeysState } from '../../protocol/schema/node-state.js';
 import type { FieldsOf } from '../../protocol/schema/operations.js';
 import { shardGroupName, shardOf } from '../../protocol/schema/shards.js';
-import type { Replica } from '../replicas/replica.js';
+import type { Replica } from '../replication/replicas/replica.js';
 import { CoherenceService } from '../services/cache/coherence-service.js';
 import type { EvictionOrder } from '../services/cache/eviction-order.js';
 import type { LineArbiter } from '../services/cache/line-arbiter.js';

@@ -1,7 +1,7 @@
 /** Reports the losses of `memory` writes that this node's shards have recorded: in its log, status and metrics. */
 import { LOSS_REMEDY, LOSS_REPORTED_MS, summarizeLatestLoss } from '../../protocol/schema/cache-losses.js';
 import type { CacheLoss } from '../../protocol/schema/node-state.js';
-import type { Replica } from '../replicas/replica.js';
+import type { Replica } from '../replication/replicas/replica.js';
 import { CoherenceService } from '../services/cache/coherence-service.js';
 import type { ServiceCounts } from '../state-machine/create-machines.js';
 import type { NodeEvent } from '../stats/node-event.js';

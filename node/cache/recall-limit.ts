@@ -8,7 +8,7 @@
  */
 
 import { OVERDUE_SESSIONS_MAX } from '../../protocol/wire/messages.js';
-import type { Replica } from '../replicas/replica.js';
+import type { Replica } from '../replication/replicas/replica.js';
 import { CoherenceService } from '../services/cache/coherence-service.js';
 import type { SessionsProvider } from '../services/sessions/sessions.js';
 

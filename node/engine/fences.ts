@@ -1,7 +1,8 @@
 /**
  * A Raft group's highest fencing token for each lock, and a minimum token (`floor`) for all locks. Commands and reads
  * with a lower token are rejected, so a read-modify-write never overwrites the work of a later lock holder. A token
- * that was still held when the minimum passed it is exempt from the minimum. `leader/fence-pruner.ts` has the proof.
+ * that was still held when the minimum passed it is exempt from the minimum. `replication/leader/fence-pruner.ts` has
+ * the proof.
  */
 
 import { type Fence, formatFence } from '../../protocol/schema/fence.js';

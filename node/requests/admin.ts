@@ -16,7 +16,7 @@ import { type Requester, RequestTrace, sendFailure } from '../network/client.js'
 import { decodeConfiguration } from '../raft/configuration.js';
 import { type EntryBatch, forEachEntry, lastIndexOf } from '../raft/entry-batch.js';
 import { CONFIGURATION_ENTRY, type Configuration, NOOP_ENTRY } from '../raft/types.js';
-import type { Replica } from '../replicas/replica.js';
+import type { Replica } from '../replication/replicas/replica.js';
 import { explainEntry } from '../state-machine/explain.js';
 import type { SkippedEntry } from '../storage/identity.js';
 import type { Compactor } from './compaction.js';

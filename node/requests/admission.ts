@@ -7,7 +7,7 @@ import { OPERATIONS, traitsOf } from '../../protocol/schema/operations.js';
 import { type BatchedCommand, decodeBatch, VOID_COMMAND } from '../../protocol/schema/services/queues/queue-batches.js';
 import { decodeEnvelope } from '../../protocol/wire/envelope.js';
 import type { Requester } from '../network/client.js';
-import type { Replica } from '../replicas/replica.js';
+import type { Replica } from '../replication/replicas/replica.js';
 import { AdmissionQueue, type Turn } from './admission-queue.js';
 
 /**

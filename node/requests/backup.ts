@@ -5,9 +5,9 @@ import { LIMITS } from '../../protocol/limits.js';
 import type { Scheduler } from '../../protocol/platform/env.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { HASH_BYTES } from '../../protocol/schema/services/files.js';
-import type { BackupExporter } from '../checkpoints/backup-exporter.js';
 import type { NodeFiles } from '../files/node-files.js';
-import type { Replica } from '../replicas/replica.js';
+import type { BackupExporter } from '../replication/checkpoints/backup-exporter.js';
+import type { Replica } from '../replication/replicas/replica.js';
 import { type AdminResponder, type ReplicaSource, requireLeader } from './admin.js';
 import { pollUntil } from './poll-until.js';
 

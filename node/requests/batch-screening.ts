@@ -18,7 +18,7 @@ import {
 import { type Envelope, encodeEnvelope } from '../../protocol/wire/envelope.js';
 import { validateArgument } from '../engine/validate.js';
 import { type Requester, replaceResponse, toFailureFields } from '../network/client.js';
-import type { Replica } from '../replicas/replica.js';
+import type { Replica } from '../replication/replicas/replica.js';
 import { NO_SUCH_QUEUE, NOT_BATCHABLE } from '../services/queues/extensions/batches.js';
 import { isReleasingOwnHold } from './hold-release.js';
 import { checkArgumentVersion, checkRetired } from './version-check.js';

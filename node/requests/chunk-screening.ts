@@ -10,7 +10,7 @@ import { JOB_ROW } from '../../protocol/schema/services/queues/job-admin.js';
 import { QUEUE_NAMING, queueOrDefault } from '../../protocol/schema/services/queues/queue-model.js';
 import { type Command, type Outcome, rejection } from '../engine/service.js';
 import type { Requester } from '../network/client.js';
-import { encodeOutcome, type Replica } from '../replicas/replica.js';
+import { encodeOutcome, type Replica } from '../replication/replicas/replica.js';
 import { ShardQueueService } from '../services/queues/queues.js';
 import { hasBullMQSettings } from '../services/queues/retention/requested-retentions.js';
 

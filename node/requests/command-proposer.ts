@@ -13,11 +13,11 @@ import {
 import { RULES_V8 } from '../engine/rules.js';
 import type { LogPosition } from '../engine/service.js';
 import { UNSEQUENCED_SINCE } from '../engine/unsequenced.js';
-import type { Groups } from '../groups/groups.js';
 import { sendFailure } from '../network/client.js';
 import { outdatedMemberError } from '../network/entry-versions.js';
 import type { Proposal } from '../raft/types.js';
-import { type CommandWaiter, type Replica, toProposal } from '../replicas/replica.js';
+import type { Groups } from '../replication/groups/groups.js';
+import { type CommandWaiter, type Replica, toProposal } from '../replication/replicas/replica.js';
 import { LINE_PEEK } from '../services/cache/line-request.js';
 import { DEFERRED_CLOSE_SINCE, SESSION_USER_SINCE } from '../services/sessions/sessions.js';
 import { REQUEST_OUTCOMES } from '../stats/request-counts.js';

@@ -5,10 +5,10 @@
 import { ConcordError } from '../../protocol/errors.js';
 import type { Scheduler } from '../../protocol/platform/env.js';
 import type { CompactionState, StoredSizes } from '../../protocol/schema/compaction.js';
-import type { Checkpoints } from '../checkpoints/checkpoints.js';
 import { type Callback, type FileError, isOutOfSpace, runInParallel } from '../environment/callbacks.js';
 import type { StateStore } from '../environment/state-store.js';
-import type { Replica } from '../replicas/replica.js';
+import type { Checkpoints } from '../replication/checkpoints/checkpoints.js';
+import type { Replica } from '../replication/replicas/replica.js';
 import type { NodeEvent } from '../stats/node-event.js';
 import type { WriteAheadLog } from '../storage/write-ahead-log.js';
 import { POLL_INTERVAL_MS, pollUntil } from './poll-until.js';

@@ -5,7 +5,7 @@ import { type FieldsOf, OPERATIONS } from '../../protocol/schema/operations.js';
 import { SCHEDULE } from '../../protocol/schema/services/queues/queue-fields.js';
 import { DEFAULT_QUEUE } from '../../protocol/schema/services/queues/queue-model.js';
 import { readArgument } from '../engine/fast-codec.js';
-import type { Replica } from '../replicas/replica.js';
+import type { Replica } from '../replication/replicas/replica.js';
 import { ShardQueueService } from '../services/queues/queues.js';
 
 const SCHEDULE_SET = OPERATIONS['schedule.set'].number;

@@ -1,8 +1,8 @@
 /** Decides whether the disks of a Raft group have space for a command. */
 import { ConcordError } from '../../protocol/errors.js';
 import { decodeEnvelope } from '../../protocol/wire/envelope.js';
-import type { PressureController } from '../checkpoints/pressure-controller.js';
-import type { Replica } from '../replicas/replica.js';
+import type { PressureController } from '../replication/checkpoints/pressure-controller.js';
+import type { Replica } from '../replication/replicas/replica.js';
 import { type Admission, KEY_PRESSURE } from '../storage/disk-reserve.js';
 import { checkKeyGrowth } from './key-growth.js';
 import type { PendingCommand } from './pending-command.js';

@@ -7,9 +7,9 @@ import { type MessageOf, payloadBytesOf, type WireMessage } from '../../protocol
 import type { NodeCache } from '../cache/node-cache.js';
 import type { RenewalGate } from '../cache/renewal-gate.js';
 import type { NodeFiles } from '../files/node-files.js';
-import type { Groups } from '../groups/groups.js';
 import { type Login, type RequestDescription, sendFailure } from '../network/client.js';
 import type { ClientConnection } from '../network/clients.js';
+import type { Groups } from '../replication/groups/groups.js';
 import { accessStateOf, checkLogin, checkPermissions } from './access.js';
 import type { AdminHandler } from './admin.js';
 import type { AuditLog } from './audit.js';

@@ -4,8 +4,8 @@ import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { isAddress } from '../../protocol/platform/address.js';
 import type { Environment } from '../environment/environment.js';
-import type { Groups } from '../groups/groups.js';
 import { clusterName } from '../network/bootstrap.js';
+import type { Groups } from '../replication/groups/groups.js';
 import type { AdminResponder } from './admin.js';
 import type { Redirects } from './redirects.js';
 

@@ -5,7 +5,7 @@ import { KEY_NAMING } from '../../protocol/schema/services/cache.js';
 import { FILE_SERVICE } from '../../protocol/schema/services/files.js';
 import type { BatchedCommand } from '../../protocol/schema/services/queues/queue-batches.js';
 import { readArgument } from '../engine/fast-codec.js';
-import type { Replica } from '../replicas/replica.js';
+import type { Replica } from '../replication/replicas/replica.js';
 import { CoherenceService } from '../services/cache/coherence-service.js';
 import { KEY_PRESSURE } from '../storage/disk-reserve.js';
 import { spaceUseOf } from './space-use.js';

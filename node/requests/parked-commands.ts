@@ -1,4 +1,4 @@
-import type { Replica } from '../replicas/replica.js';
+import type { Replica } from '../replication/replicas/replica.js';
 import type { PendingCommand } from './pending-command.js';
 
 /** Maximum number of commands that wait for this node's replica of group `c` to learn of their sessions. */

@@ -1,7 +1,7 @@
 /** A valid command that the leader has not proposed yet. */
 import type { ConcordError } from '../../protocol/errors.js';
 import { type Requester, sendFailure } from '../network/client.js';
-import type { Replica } from '../replicas/replica.js';
+import type { Replica } from '../replication/replicas/replica.js';
 import { REQUEST_OUTCOMES } from '../stats/request-counts.js';
 
 export interface PendingCommand {

@@ -2,11 +2,11 @@
 import { ConcordError } from '../../protocol/errors.js';
 import type { Scheduler } from '../../protocol/platform/env.js';
 import type { MessageOf } from '../../protocol/wire/messages.js';
-import type { Groups } from '../groups/groups.js';
 import type { Requester } from '../network/client.js';
 import type { ClientConnection } from '../network/clients.js';
 import type { NodeNetwork } from '../network/network.js';
-import type { Replica } from '../replicas/replica.js';
+import type { Groups } from '../replication/groups/groups.js';
+import type { Replica } from '../replication/replicas/replica.js';
 
 /**
  * An announcement costs the node a socket write for each client, and an election or a restart has many changes in quick

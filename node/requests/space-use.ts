@@ -12,7 +12,7 @@ import { DEFAULT_QUEUE } from '../../protocol/schema/services/queues/queue-model
 import { QUEUE_DEFAULTS } from '../../protocol/schema/services/queues/queue-settings.js';
 import { isDeletion, type Transaction } from '../../protocol/schema/services/transactions.js';
 import { readArgument } from '../engine/fast-codec.js';
-import type { Replica } from '../replicas/replica.js';
+import type { Replica } from '../replication/replicas/replica.js';
 import { toCount } from '../services/queues/bullmq/stored-jobs.js';
 import { stateNameAt } from '../services/queues/core/state-names.js';
 import { isForRunningJob } from '../services/queues/extensions/chunk-service.js';

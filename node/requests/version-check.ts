@@ -4,7 +4,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { findOperation, isRetired } from '../../protocol/schema/operations.js';
 import { outdatedMemberError } from '../network/entry-versions.js';
 import { NEWEST_ENTRY_VERSION } from '../raft/entry-batch.js';
-import type { Replica } from '../replicas/replica.js';
+import type { Replica } from '../replication/replicas/replica.js';
 
 /** Returns an error if the operation is retired. Must not be called during apply: old logs contain such operations. */
 export function checkRetired(number: number): ConcordError | undefined {

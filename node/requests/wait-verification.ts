@@ -1,9 +1,9 @@
 /** The node's side of the safety net for waits. A client's `WaitVerifier` asks, and decides whether a wait is lost. */
 import { ConcordError } from '../../protocol/errors.js';
 import type { MessageOf } from '../../protocol/wire/messages.js';
-import type { Groups } from '../groups/groups.js';
 import { sendFailure } from '../network/client.js';
 import type { ClientConnection } from '../network/clients.js';
+import type { Groups } from '../replication/groups/groups.js';
 import type { SubscriptionTable } from './subscriptions.js';
 import { WorkBudget } from './work-budget.js';
 

@@ -395,7 +395,7 @@ export const MESSAGES = {
   /** The response to `stopping`: whether an unflushed cache write still depends on the stopping node. */
   needed: message(63, 'peer', { needed: flag }),
 
-  // Stopped replicas and comparisons (node/integrity). Sent only to members that support entries of version 4.
+  // Stopped replicas and comparisons (`IntegrityManager`). Sent only to members that support entries of version 4.
   /** The sender's replica is stopped, and requests a `replica_state`. */
   replica_stopped: message(64, 'peer', { group }),
   /** `applied`: the index up to which the sender's state is usable. `failed`: the entry that threw. 0 means none. */

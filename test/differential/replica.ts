@@ -4,7 +4,7 @@ import { RULES_V3 } from '../../node/engine/rules.js';
 import type { LogPosition } from '../../node/engine/service.js';
 import { type CheckpointView, keyPrefixOf } from '../../node/engine/tables/checkpoint-view.js';
 import { Tables } from '../../node/engine/tables/tables.js';
-import { GroupRows } from '../../node/groups/group-rows.js';
+import { GroupRows } from '../../node/replication/groups/group-rows.js';
 import { ValueStore } from '../../node/services/cache/key-store.js';
 import { MESSAGES_TABLE, MessageStore, VALUES_TABLE } from '../../node/services/messages/message-store.js';
 import {

@@ -2,8 +2,8 @@
 import { createIndex } from '../../node/engine/tables/table.js';
 import { forEachPackedRow } from '../../node/environment/packed-rows.js';
 import type { StoredRow } from '../../node/environment/state-store.js';
-import type { GroupRowSource } from '../../node/groups/group-rows.js';
 import type { GroupId } from '../../node/raft/types.js';
+import type { GroupRowSource } from '../../node/replication/groups/group-rows.js';
 
 export type Row = readonly [key: Buffer, value: Buffer];
 

@@ -1,11 +1,11 @@
 /** Runs one step of an import or export in this process, counts its writes, and can kill it before any one of them. */
 import type { Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { exportQueues } from '../../tui/tools/import/export-queues.js';
-import { importQueues } from '../../tui/tools/import/import-queues.js';
-import type { CopyOptions } from '../../tui/tools/import/options.js';
-import type { RedisServer } from '../../tui/tools/import/redis-queues.js';
-import type { CopyReport } from '../../tui/tools/import/report.js';
+import { exportQueues } from '../../tui/bullmq-move/export-queues.js';
+import { importQueues } from '../../tui/bullmq-move/import-queues.js';
+import type { CopyOptions } from '../../tui/bullmq-move/options.js';
+import type { RedisServer } from '../../tui/bullmq-move/redis-queues.js';
+import type { CopyReport } from '../../tui/bullmq-move/report.js';
 
 export type System = 'redis' | 'concord';
 

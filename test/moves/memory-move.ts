@@ -1,9 +1,9 @@
 /** Two queues in memory, on which the real steps of a move run without a server. */
 import { ConcordError } from '../../protocol/errors.js';
-import { copyQueues } from '../../tui/tools/import/copy-queues.js';
-import { describeNextStep, describeStepAfterFailure } from '../../tui/tools/import/format-report.js';
-import type { MoveError } from '../../tui/tools/import/import-error.js';
-import type { CopyOptions } from '../../tui/tools/import/options.js';
+import { copyQueues } from '../../tui/bullmq-move/copy-queues.js';
+import { describeNextStep, describeStepAfterFailure } from '../../tui/bullmq-move/format-report.js';
+import type { MoveError } from '../../tui/bullmq-move/import-error.js';
+import type { CopyOptions } from '../../tui/bullmq-move/options.js';
 import type {
   CopiedState,
   CopyRecord,
@@ -12,7 +12,7 @@ import type {
   SourceMarker,
   Target,
   Verb,
-} from '../../tui/tools/import/queue-ends.js';
+} from '../../tui/bullmq-move/queue-ends.js';
 import { stub } from '../support/stub.js';
 
 /** Runs before each write, such as `Redis pause`, and before each progress report. It throws to fail that call. */

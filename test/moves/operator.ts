@@ -1,7 +1,7 @@
 /** The model's user. They follow, skip, repeat, kill and cancel the manual's steps, while the application works. */
 import assert from 'node:assert/strict';
-import { describeNextStep } from '../../tui/tools/import/format-report.js';
-import type { CopyOptions } from '../../tui/tools/import/options.js';
+import { describeNextStep } from '../../tui/bullmq-move/format-report.js';
+import type { CopyOptions } from '../../tui/bullmq-move/options.js';
 import { RandomChoices } from '../differential/random-choices.js';
 import { Application, type ModelJob, otherSystem, QUEUE_NAMES } from './application.js';
 import { type Faults, runStep, type System } from './copier.js';

@@ -122,7 +122,7 @@ describe('the installed concord package', function () {
   });
 
   it('has an SBOM of exactly the bundled packages and Swagger UI, with nothing that varies between builds', () => {
-    const script = readFileSync(join(installed, 'dist/tui/tools/gateway/swagger-ui/swagger-ui-bundle.js'), 'utf8');
+    const script = readFileSync(join(installed, 'dist/tui/gateway/swagger-ui/swagger-ui-bundle.js'), 'utf8');
     const bundled = [
       ...listBundledDirectories().map((directory) => readJson(directory, 'package.json')),
       { name: 'swagger-ui-dist', version: /PACKAGE_VERSION:"(.+?)"/.exec(script)?.[1], license: 'Apache-2.0' },

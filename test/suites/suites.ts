@@ -61,7 +61,7 @@ const SOAK_MINUTES: Readonly<Record<keyof typeof SOAK_SCENARIOS, number>> = {
 
 const SIMULATE = 'node dist/test/simulation/main.js';
 const SIMULATOR_TESTS =
-  '--recursive --extension .test.js dist/test/simulation dist/test/unit/node/monitoring dist/test/unit/node/state-machine';
+  '--recursive --extension .test.js dist/test/simulation dist/test/unit/node/process/monitoring dist/test/unit/node/state-machine';
 const ORACLE = 'node dist/test/oracle/main.js';
 
 /** Short suites come first, so that a broken build fails early. */

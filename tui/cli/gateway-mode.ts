@@ -5,17 +5,17 @@ import { ConcordError, isUnavailable } from '../../protocol/errors.js';
 import { isLoopback } from '../../protocol/platform/address.js';
 import { redactSecrets } from '../../protocol/secrets/secret-text.js';
 import type { GlobalOptions } from '../config/global-options.js';
+import { AccessLog } from '../gateway/access-log.js';
+import { ClientPool, detectUsers } from '../gateway/client-pool.js';
+import { checkNodeVersions } from '../gateway/node-versions.js';
+import { DEFAULT_LISTEN, type GatewayOptions } from '../gateway/options.js';
+import { startGateway } from '../gateway/server.js';
+import { ServerCertificate } from '../gateway/server-certificate.js';
 import { EXIT } from '../line-mode/exit-code.js';
 import { createClusterHandle } from '../line-mode/line-mode.js';
 import { standardError, standardOutput } from '../line-mode/standard-streams.js';
 import { onSignals } from '../platform/control-flow.js';
 import { escapeHidden } from '../syntax/format-value.js';
-import { AccessLog } from '../tools/gateway/access-log.js';
-import { ClientPool, detectUsers } from '../tools/gateway/client-pool.js';
-import { checkNodeVersions } from '../tools/gateway/node-versions.js';
-import { DEFAULT_LISTEN, type GatewayOptions } from '../tools/gateway/options.js';
-import { startGateway } from '../tools/gateway/server.js';
-import { ServerCertificate } from '../tools/gateway/server-certificate.js';
 import { runAndReport } from './run-and-report.js';
 
 const log = (message: string) =>

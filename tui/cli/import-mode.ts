@@ -1,6 +1,20 @@
 /** The subcommands `concord import` and `concord export`: they copy BullMQ queues, and print the report. */
 import { ConcordError } from '../../protocol/errors.js';
 import { bullMQTagOf } from '../../protocol/schema/services/queues/bullmq-format.js';
+import { exportQueues } from '../bullmq-move/export-queues.js';
+import {
+  describeNextStep,
+  describeStepAfterFailure,
+  formatFailure,
+  formatReport,
+} from '../bullmq-move/format-report.js';
+import { ImportError, MoveError } from '../bullmq-move/import-error.js';
+import { importQueues } from '../bullmq-move/import-queues.js';
+import { lockMove } from '../bullmq-move/move-lock.js';
+import { type CopyOptions, formatCopyCommand } from '../bullmq-move/options.js';
+import type { Verb } from '../bullmq-move/queue-ends.js';
+import { connectRedis } from '../bullmq-move/redis-connection.js';
+import type { CopyReport } from '../bullmq-move/report.js';
 import { errorReply } from '../commands/runtime/execute.js';
 import type { GlobalOptions } from '../config/global-options.js';
 import { EXIT, exitCodeOf } from '../line-mode/exit-code.js';
@@ -10,20 +24,6 @@ import { onSignals } from '../platform/control-flow.js';
 import { shouldOutliveTerminal } from '../platform/nohup.js';
 import { suggestInShell } from '../syntax/advice.js';
 import { escapeHidden } from '../syntax/format-value.js';
-import { exportQueues } from '../tools/import/export-queues.js';
-import {
-  describeNextStep,
-  describeStepAfterFailure,
-  formatFailure,
-  formatReport,
-} from '../tools/import/format-report.js';
-import { ImportError, MoveError } from '../tools/import/import-error.js';
-import { importQueues } from '../tools/import/import-queues.js';
-import { lockMove } from '../tools/import/move-lock.js';
-import { type CopyOptions, formatCopyCommand } from '../tools/import/options.js';
-import type { Verb } from '../tools/import/queue-ends.js';
-import { connectRedis } from '../tools/import/redis-connection.js';
-import type { CopyReport } from '../tools/import/report.js';
 import { reportFailure, runAndReport } from './run-and-report.js';
 
 type Options = GlobalOptions & CopyOptions;

@@ -3,8 +3,8 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { RowPacker } from '../../../node/environment/packed-rows.js';
-import { createRealEnvironment } from '../../../node/startup/real-environment.js';
-import { restoreBackup } from '../../../node/startup/restore-backup.js';
+import { createRealEnvironment } from '../../../node/process/startup/real-environment.js';
+import { restoreBackup } from '../../../node/process/startup/restore-backup.js';
 import {
   BackupWriter,
   decodeClusterRecord,

@@ -1,7 +1,7 @@
 /** Repeats a finished move after both sides have changed a flow. Each job has a queue of its own name. */
 import type { FlowJob, Job, JobsOptions } from 'bullmq';
 import { expect } from 'chai';
-import type { CopyOptions } from '../../../tui/tools/import/options.js';
+import type { CopyOptions } from '../../../tui/bullmq-move/options.js';
 import { otherSystem } from '../../moves/application.js';
 import { type Faults, runStep, type System } from '../../moves/copier.js';
 import { Queues, type Servers, startServers } from '../../moves/servers.js';

@@ -11,12 +11,12 @@ import { ChunkWindow } from '../../../protocol/client/session/chunked/chunk-wind
 import { Downloads } from '../../../protocol/client/session/chunked/downloads.js';
 import type { Cluster } from '../../../protocol/client/types.js';
 import { executeLine } from '../../../tui/commands/runtime/execute.js';
+import { ClientPool } from '../../../tui/gateway/client-pool.js';
+import { GATEWAY_LIMITS } from '../../../tui/gateway/limits.js';
+import { type GatewaySettings, startGateway } from '../../../tui/gateway/server.js';
 import type { ListRequest } from '../../../tui/screen/browser/collection.js';
 import { createJobCollection } from '../../../tui/screen/browser/job-collection.js';
 import { startTestCluster, type TestCluster } from '../../../tui/testing.js';
-import { ClientPool } from '../../../tui/tools/gateway/client-pool.js';
-import { GATEWAY_LIMITS } from '../../../tui/tools/gateway/limits.js';
-import { type GatewaySettings, startGateway } from '../../../tui/tools/gateway/server.js';
 import { beforeTransfer } from '../../simulation/scenarios/large-jobs/interference.js';
 import { startBoardServer } from '../../support/client/board-server.js';
 import { GatewayProcess } from '../../support/processes/gateway.js';

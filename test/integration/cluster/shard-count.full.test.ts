@@ -2,8 +2,8 @@
 import { mkdirSync, readFileSync } from 'node:fs';
 import { expect } from 'chai';
 import { Bootstrap } from '../../../node/network/bootstrap.js';
-import { fromCallback } from '../../../node/startup/join.js';
-import { createRealEnvironment } from '../../../node/startup/real-environment.js';
+import { fromCallback } from '../../../node/process/startup/join.js';
+import { createRealEnvironment } from '../../../node/process/startup/real-environment.js';
 import { newIdentity, writeIdentity } from '../../../node/storage/identity.js';
 import { findFreeAddresses } from '../../../tui/supervisor/ports.js';
 import { type TestCluster, useClusters } from '../../support/processes/cluster.js';

@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { request } from 'node:http';
 import { expect } from 'chai';
-import { GATEWAY_LIMITS } from '../../../tui/tools/gateway/limits.js';
+import { GATEWAY_LIMITS } from '../../../tui/gateway/limits.js';
 import { useSharedCluster } from '../../support/processes/cluster.js';
 import { GatewayProcess, type RequestHeaders } from '../../support/processes/gateway.js';
 import { until } from '../../support/until.js';

@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { expect } from 'chai';
-import { GATEWAY_LIMITS } from '../../../tui/tools/gateway/limits.js';
+import { GATEWAY_LIMITS } from '../../../tui/gateway/limits.js';
 import { useSharedCluster } from '../../support/processes/cluster.js';
 import { GatewayProcess } from '../../support/processes/gateway.js';
 import { until } from '../../support/until.js';

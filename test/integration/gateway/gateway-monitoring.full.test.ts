@@ -4,7 +4,7 @@ import { type AddressInfo, connect, createServer } from 'node:net';
 import { expect } from 'chai';
 import { FrameWriter } from '../../../protocol/wire/frame.js';
 import { addMessage } from '../../../protocol/wire/message-codec.js';
-import { GATEWAY_METRIC_PREFIX, GATEWAY_METRICS } from '../../../tui/tools/gateway/metrics.js';
+import { GATEWAY_METRIC_PREFIX, GATEWAY_METRICS } from '../../../tui/gateway/metrics.js';
 import { CertifiedCluster } from '../../support/processes/certified-cluster.js';
 import { GatewayProcess } from '../../support/processes/gateway.js';
 import { until } from '../../support/until.js';

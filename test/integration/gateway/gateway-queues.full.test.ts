@@ -2,7 +2,7 @@
 import { Queue, Worker } from 'bullmq';
 import { expect } from 'chai';
 import { createBullMQBackend } from '../../../protocol/client/adapters/bullmq.js';
-import { ROUTES_BY_TAG } from '../../../tui/tools/gateway/routes/routes.js';
+import { ROUTES_BY_TAG } from '../../../tui/gateway/routes/routes.js';
 import { useSharedCluster } from '../../support/processes/cluster.js';
 import { GatewayProcess } from '../../support/processes/gateway.js';
 import { until } from '../../support/until.js';

@@ -2,7 +2,7 @@
 import { mkdirSync, readdirSync, rmSync, watch, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { deleteNodeFiles } from '../../../node/setup/data-directory.js';
+import { deleteNodeFiles } from '../../../node/process/setup/data-directory.js';
 import { classifyNodeFile, DISK_PROBE_FILE } from '../../../node/storage/node-files.js';
 import type { NodeState } from '../../../protocol/client/index.js';
 import { useClusters } from '../../support/processes/cluster.js';

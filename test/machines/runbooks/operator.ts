@@ -5,7 +5,7 @@ import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, 
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { sumFileSizes } from '../../../node/setup/data-directory.js';
+import { sumFileSizes } from '../../../node/process/setup/data-directory.js';
 import { DISK_PROBE_FILE } from '../../../node/storage/node-files.js';
 import { projectRoot } from '../../mutations/project-files.js';
 import { print, verify } from '../../support/report.js';

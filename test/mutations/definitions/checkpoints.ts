@@ -4,7 +4,7 @@
 import type { Mutation } from '../mutation.js';
 import { SEQUENCE_TEST } from './determinism.js';
 
-const CHECKPOINTS_FILE = 'node/checkpoints/checkpoints.ts';
+const CHECKPOINTS_FILE = 'node/replication/checkpoints/checkpoints.ts';
 const MESSAGE_PAGE_FILE = 'node/services/messages/message-page.ts';
 const LANES_FILE = 'node/engine/lanes.ts';
 const WAL_FILE = 'node/storage/write-ahead-log.ts';
@@ -61,7 +61,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/unit/node/checkpoints/checkpoints.test.ts',
+      file: 'test/unit/node/replication/checkpoints/checkpoints.test.ts',
       title: 'commits only after the term in which it began is durable',
     },
   },
@@ -78,7 +78,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/unit/node/checkpoints/checkpoints.test.ts',
+      file: 'test/unit/node/replication/checkpoints/checkpoints.test.ts',
       title: 'records the configuration at its index, and not a later one that can be rolled back',
     },
   },
@@ -263,7 +263,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     source: "Concord's simulator",
     edits: [{ file: CHECKPOINTS_FILE, before: '    this.#byteCountsByGroup.clear();\n', after: '' }],
     caughtBy: {
-      file: 'test/unit/node/checkpoints/due-checkpoints.test.ts',
+      file: 'test/unit/node/replication/checkpoints/due-checkpoints.test.ts',
       title: 'gets its overdue checkpoint after that of another group',
     },
   },
@@ -279,7 +279,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/unit/node/checkpoints/due-checkpoints.test.ts',
+      file: 'test/unit/node/replication/checkpoints/due-checkpoints.test.ts',
       title: 'rewrites only an uncommitted tail that is too short to fill the log again',
     },
   },
@@ -290,7 +290,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     source: "Concord's simulator",
     edits: [{ file: CHECKPOINTS_FILE, before: ': NON_MEMBER_REWRITE_FRACTION', after: ': LOG_REWRITE_FRACTION' }],
     caughtBy: {
-      file: 'test/unit/node/checkpoints/due-checkpoints.test.ts',
+      file: 'test/unit/node/replication/checkpoints/due-checkpoints.test.ts',
       title: 'rewrites a longer uncommitted tail if the node has left the group',
     },
   },
@@ -301,7 +301,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     source: "Concord's simulator",
     edits: [
       {
-        file: 'node/startup/open-data.ts',
+        file: 'node/process/startup/open-data.ts',
         before: 'if (isIntact) return this.#openStore(directory, openAttempt);',
         after: '',
       },
@@ -317,7 +317,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     source: "Concord's simulator",
     edits: [
       {
-        file: 'node/server/node.ts',
+        file: 'node/process/server/node.ts',
         before: 'if (!(error instanceof StorageError)) throw error;\n    this.#subsystems.fatal(error);',
         after: 'throw error;',
       },

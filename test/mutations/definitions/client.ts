@@ -123,7 +123,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/unit/node/replicas/ring-buffers.test.ts',
+      file: 'test/unit/node/replication/replicas/ring-buffers.test.ts',
       title: 'does not match the late response of a removed request to the next request',
     },
   },

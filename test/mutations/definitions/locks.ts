@@ -507,7 +507,7 @@ const FENCING_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: only a token that is never held again can lose its exemption",
     edits: [
       {
-        file: 'node/leader/fence-pruner.ts',
+        file: 'node/replication/leader/fence-pruner.ts',
         before: 'if (token <= index && !held.has({ lock, token }))',
         after: 'if (index > 0 && !held.has({ lock, token }))',
       },

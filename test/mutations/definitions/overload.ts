@@ -37,7 +37,7 @@ export const OVERLOAD_MUTATIONS: readonly Mutation[] = [
     source: 'Concord 0.6.0',
     edits: [
       {
-        file: 'node/snapshots/live-reader.ts',
+        file: 'node/replication/snapshots/live-reader.ts',
         before: '      if (this.#keysToDelete.size > 0) return this.#takeDeletions(bytes_max);\n',
         after: '',
       },

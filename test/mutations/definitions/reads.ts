@@ -110,13 +110,13 @@ export const READ_MUTATIONS: readonly Mutation[] = [
     source: 'Raft thesis 6.4, step 4; etcd issue 3879',
     edits: [
       {
-        file: 'node/replicas/pending-reads.ts',
+        file: 'node/replication/replicas/pending-reads.ts',
         before: 'else if (index <= this.#replica.applied && !this.#replica.suspended)',
         after: 'else if (!this.#replica.suspended)',
       },
     ],
     caughtBy: {
-      file: 'test/unit/node/groups/log-replay.test.ts',
+      file: 'test/unit/node/replication/groups/log-replay.test.ts',
       title: 'rejects a read with NO_LEADER if it would have to wait long for the replay',
     },
   },
@@ -127,7 +127,7 @@ export const READ_MUTATIONS: readonly Mutation[] = [
     source: 'etcd issue 20418, fixed by etcd/raft pull request 397',
     edits: [
       {
-        file: 'node/groups/groups.ts',
+        file: 'node/replication/groups/groups.ts',
         before: 'nextContext: () => ++this.#lastReadContext,',
         after: 'nextContext: () => (this.#lastReadContext = (this.#lastReadContext + 1) % 4),',
       },

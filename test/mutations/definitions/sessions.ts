@@ -4,9 +4,9 @@ import type { Mutation } from '../mutation.js';
 const COMMANDS_FILE = 'node/requests/command-proposer.ts';
 const LANES_FILE = 'node/engine/lanes.ts';
 const GROUP_MACHINE_FILE = 'node/state-machine/group-machine.ts';
-const REPLICA_FILE = 'node/replicas/replica.ts';
-const SWEEPER_FILE = 'node/leader/session-sweeper.ts';
-const SESSION_EXPIRY_FILE = 'node/leader/session-expiry.ts';
+const REPLICA_FILE = 'node/replication/replicas/replica.ts';
+const SWEEPER_FILE = 'node/replication/leader/session-sweeper.ts';
+const SESSION_EXPIRY_FILE = 'node/replication/leader/session-expiry.ts';
 
 export const SESSION_MUTATIONS: readonly Mutation[] = [
   {
@@ -134,7 +134,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/unit/node/leader/session-sweeper.ci.test.ts',
+      file: 'test/unit/node/replication/leader/session-sweeper.ci.test.ts',
       title: "advances the shard's `sweptIndex` to at least the coordination log index of the session's end",
     },
   },
@@ -221,7 +221,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/unit/node/leader/session-expiry.ci.test.ts',
+      file: 'test/unit/node/replication/leader/session-expiry.ci.test.ts',
       title: 'starts an immediate heartbeat round only for a first keepalive or after a long idle period',
     },
   },
@@ -242,7 +242,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     source: 'etcd pull request 12531: a lease renewed and revoked concurrently',
     edits: [{ file: SESSION_EXPIRY_FILE, before: 'this.#expiryProposedAt.has(session) ||', after: 'false ||' }],
     caughtBy: {
-      file: 'test/unit/node/leader/session-expiry.ci.test.ts',
+      file: 'test/unit/node/replication/leader/session-expiry.ci.test.ts',
       title: "responds to a keepalive with RETRY while the session's expiry is uncommitted",
     },
   },
@@ -258,7 +258,10 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
         after: 'this.#renewedAtBySession.set(session.id, session.openedAt);\n    this.#nextCheckAt = now;',
       },
     ],
-    caughtBy: { file: 'test/unit/node/leader/session-expiry.ci.test.ts', title: 'restarts the TTL under a new leader' },
+    caughtBy: {
+      file: 'test/unit/node/replication/leader/session-expiry.ci.test.ts',
+      title: 'restarts the TTL under a new leader',
+    },
   },
   {
     name: 'isolated-leader-keeps-shards',
@@ -268,7 +271,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
       "Concord's checklist: a shard distinguishes ended sessions from live ones, even if its leader is partitioned",
     edits: [
       {
-        file: 'node/leader/isolation-guard.ts',
+        file: 'node/replication/leader/isolation-guard.ts',
         before: 'if (inContact.length === 0) return;',
         after: 'if (inContact.length >= 0) return;',
       },

@@ -1,13 +1,13 @@
 /** Mutations of snapshots for lagging members, and of the repair of members that lost their data. */
 import type { Mutation } from '../mutation.js';
 
-const CHECKPOINTS_FILE = 'node/checkpoints/checkpoints.ts';
-const STATE_STORAGE_FILE = 'node/checkpoints/state-storage.ts';
+const CHECKPOINTS_FILE = 'node/replication/checkpoints/checkpoints.ts';
+const STATE_STORAGE_FILE = 'node/replication/checkpoints/state-storage.ts';
 const RAFT_LOG_FILE = 'node/raft/raft-log.ts';
 const RAFT_REPAIR_FILE = 'node/raft/repair.ts';
 const RAFT_SNAPSHOTS_FILE = 'node/raft/snapshots.ts';
-const RECEIVER_FILE = 'node/snapshots/receiver.ts';
-const NODE_REPAIR_FILE = 'node/checkpoints/node-repair.ts';
+const RECEIVER_FILE = 'node/replication/snapshots/receiver.ts';
+const NODE_REPAIR_FILE = 'node/replication/checkpoints/node-repair.ts';
 
 export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
   {
@@ -17,7 +17,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: each installed state has a new key space",
     edits: [
       {
-        file: 'node/server/subsystems.ts',
+        file: 'node/process/server/subsystems.ts',
         before: 'store.get(spaceOf(group), key)',
         after: 'store.get(checkpointMetadata.get(group)?.space ?? spaceOf(group), key)',
       },
@@ -57,7 +57,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/unit/node/checkpoints/checkpoints.test.ts',
+      file: 'test/unit/node/replication/checkpoints/checkpoints.test.ts',
       title: 'is dropped from the state store once a snapshot has replaced it',
     },
   },
@@ -74,7 +74,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/unit/node/checkpoints/checkpoints.test.ts',
+      file: 'test/unit/node/replication/checkpoints/checkpoints.test.ts',
       title: 'shares its key space with no snapshot, even if two snapshots are received together',
     },
   },
@@ -157,7 +157,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/unit/node/snapshots/snapshot-transfer.test.ts',
+      file: 'test/unit/node/replication/snapshots/snapshot-transfer.test.ts',
       title: 'writes every chunk even if a chunk arrives after its predecessor was lost',
     },
   },
@@ -200,7 +200,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: every reader of a replaced state must switch to the new state",
     edits: [
       {
-        file: 'node/groups/state-machines.ts',
+        file: 'node/replication/groups/state-machines.ts',
         before: `this.coordinationMachine = this.#createServices();
     return this.coordinationMachine.machine;`,
         after: 'return this.#createServices().machine;',
@@ -298,7 +298,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: the obligation not to vote must survive a restart",
     edits: [
       {
-        file: 'node/startup/open-data.ts',
+        file: 'node/process/startup/open-data.ts',
         before: 'writeIdentity(this.#env.files, data, this.#identity, (writeError) => {',
         after: 'writeIdentity(this.#env.files, data, { ...this.#identity, repairing: [] }, (writeError) => {',
       },

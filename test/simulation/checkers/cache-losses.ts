@@ -7,7 +7,7 @@ import { decodeEntry } from '../../../node/engine/log-entries.js';
 import { numberRow } from '../../../node/engine/tables/stored-table.js';
 import { numberKey, stringKey } from '../../../node/engine/tables/table-keys.js';
 import { Tables } from '../../../node/engine/tables/tables.js';
-import type { Node } from '../../../node/server/node.js';
+import type { Node } from '../../../node/process/server/node.js';
 import { ValueStore } from '../../../node/services/cache/key-store.js';
 import { KEY_ROW, LINE_ROW } from '../../../node/services/cache/rows.js';
 import { counterIndexOf } from '../../../node/services/messages/message-ids.js';

@@ -3,9 +3,9 @@
  * if another member can take over. Otherwise it would keep serving sessions that have ended.
  */
 
+import type { Node } from '../../../node/process/server/node.js';
 import { isVoter } from '../../../node/raft/quorum.js';
-import type { Replica } from '../../../node/replicas/replica.js';
-import type { Node } from '../../../node/server/node.js';
+import type { Replica } from '../../../node/replication/replicas/replica.js';
 import { InvariantViolation } from './invariant-violation.js';
 
 /**

@@ -3,9 +3,9 @@
  * reached their target count and an even spread.
  */
 import { isQuorum } from '../../../node/raft/quorum.js';
+import { hasZoneChoice } from '../../../node/replication/shards/assignment.js';
+import { chooseVoters } from '../../../node/replication/shards/voters.js';
 import type { ClusterMember } from '../../../node/services/cluster/members.js';
-import { hasZoneChoice } from '../../../node/shards/assignment.js';
-import { chooseVoters } from '../../../node/shards/voters.js';
 import { domainSizes, spreadReplicas } from '../../../protocol/schema/primitives/replication.js';
 import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
 import type { SimulatedCluster } from '../cluster/cluster.js';

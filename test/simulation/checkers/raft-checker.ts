@@ -3,13 +3,13 @@
  * and every message between nodes. This is cheap because a replica is checked only when it has changed.
  */
 
+import type { Node } from '../../../node/process/server/node.js';
 import { lastIndexOf } from '../../../node/raft/entry-batch.js';
 import type { RaftGroup } from '../../../node/raft/group.js';
 import { allMembers, isQuorum, isVoter } from '../../../node/raft/quorum.js';
 import type { RaftLogView } from '../../../node/raft/raft-log.js';
 import type { Configuration } from '../../../node/raft/types.js';
-import type { Replica } from '../../../node/replicas/replica.js';
-import type { Node } from '../../../node/server/node.js';
+import type { Replica } from '../../../node/replication/replicas/replica.js';
 import type { CheckpointMetadata } from '../../../node/storage/checkpoint-metadata.js';
 import type { WireMessage } from '../../../protocol/wire/messages.js';
 import { GroupHistory, type GroupHistoryContext } from './group-history.js';

@@ -1,5 +1,5 @@
 /** Takes a backup with the same requests as `concord backup`, because that CLI command cannot run on simulated time. */
-import type { BackupPart } from '../../../node/checkpoints/backup-exporter.js';
+import type { BackupPart } from '../../../node/replication/checkpoints/backup-exporter.js';
 import type { FileRoot } from '../../../protocol/backup/backup-chunks.js';
 import { BackupWriter, RECORD_KIND } from '../../../protocol/backup/backup-format.js';
 import type { Cluster } from '../../../protocol/client/types.js';

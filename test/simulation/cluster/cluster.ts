@@ -3,9 +3,9 @@
  * every event.
  */
 
+import type { Node } from '../../../node/process/server/node.js';
 import { allMembers } from '../../../node/raft/quorum.js';
-import type { Replica } from '../../../node/replicas/replica.js';
-import type { Node } from '../../../node/server/node.js';
+import type { Replica } from '../../../node/replication/replicas/replica.js';
 import type { ClusterMap } from '../../../node/services/cluster/cluster-map.js';
 import { Client } from '../../../protocol/client/cluster.js';
 import { connect } from '../../../protocol/client/index.js';

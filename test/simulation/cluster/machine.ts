@@ -3,8 +3,8 @@
  */
 
 import type { Environment, FileError } from '../../../node/environment/environment.js';
+import type { Node } from '../../../node/process/server/node.js';
 import { NEWEST_ENTRY_VERSION } from '../../../node/raft/entry-batch.js';
-import type { Node } from '../../../node/server/node.js';
 import { type CheckpointMetadata, decodeStoredMetadata } from '../../../node/storage/checkpoint-metadata.js';
 import type { Identity } from '../../../node/storage/identity.js';
 import { parseSegmentName } from '../../../node/storage/segment.js';

@@ -3,18 +3,18 @@
  */
 
 import type { CacheSettings } from '../../../node/cache/node-cache.js';
-import type { StorageBudgets } from '../../../node/checkpoints/checkpoints.js';
 import { decodeEntry } from '../../../node/engine/log-entries.js';
 import type { FileError } from '../../../node/environment/environment.js';
 import type { StoredMetadata } from '../../../node/environment/state-store.js';
 import { createFaultyEnvironment } from '../../../node/faults/injection.js';
 import type { FileSettings } from '../../../node/files/settings.js';
+import type { Node } from '../../../node/process/server/node.js';
+import { bootNode } from '../../../node/process/startup/boot.js';
+import { type JoinOptions, join } from '../../../node/process/startup/join.js';
 import { NEWEST_ENTRY_VERSION } from '../../../node/raft/entry-batch.js';
 import { DEFAULT_RAFT_SETTINGS, type RaftSettings } from '../../../node/raft/types.js';
-import type { Replica } from '../../../node/replicas/replica.js';
-import type { Node } from '../../../node/server/node.js';
-import { bootNode } from '../../../node/startup/boot.js';
-import { type JoinOptions, join } from '../../../node/startup/join.js';
+import type { StorageBudgets } from '../../../node/replication/checkpoints/checkpoints.js';
+import type { Replica } from '../../../node/replication/replicas/replica.js';
 import type { MachineLimits } from '../../../node/state-machine/create-machines.js';
 import type { NodeEvent } from '../../../node/stats/node-event.js';
 import { decodeStoredMetadata } from '../../../node/storage/checkpoint-metadata.js';

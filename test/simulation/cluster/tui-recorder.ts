@@ -3,9 +3,9 @@
  * the run.
  */
 
-import { type StatusConnection, StatusFeed } from '../../../node/monitoring/status-feed.js';
+import { type StatusConnection, StatusFeed } from '../../../node/process/monitoring/status-feed.js';
+import type { Node } from '../../../node/process/server/node.js';
 import { decodeEntryBatch, lastIndexOf } from '../../../node/raft/entry-batch.js';
-import type { Node } from '../../../node/server/node.js';
 import { explainEntry } from '../../../node/state-machine/explain.js';
 import type { NodeStateDelta } from '../../../protocol/schema/node-state.js';
 import { routeQueue } from '../../../protocol/schema/routing.js';

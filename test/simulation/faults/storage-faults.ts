@@ -1,7 +1,7 @@
 /** Faults that affect checkpoints, snapshot transfers and stored data. */
 
 import { encodeTickEntry } from '../../../node/engine/log-entries.js';
-import { toProposal } from '../../../node/replicas/replica.js';
+import { toProposal } from '../../../node/replication/replicas/replica.js';
 import { SEGMENT_HEADER_BYTES } from '../../../node/storage/segment.js';
 import type { SimulatedCluster } from '../cluster/cluster.js';
 import {

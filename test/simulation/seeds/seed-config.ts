@@ -1,8 +1,8 @@
 /** Generates the random configuration of a seed: its cluster, clocks, network, workload and mix of faults. */
 import type { CacheSettings } from '../../../node/cache/node-cache.js';
-import type { StorageBudgets } from '../../../node/checkpoints/checkpoints.js';
 import type { FileSettings } from '../../../node/files/settings.js';
 import { DEFAULT_RAFT_SETTINGS, type RaftSettings } from '../../../node/raft/types.js';
+import type { StorageBudgets } from '../../../node/replication/checkpoints/checkpoints.js';
 import type { MachineLimits } from '../../../node/state-machine/create-machines.js';
 import type { BufferLimits } from '../../../protocol/config/buffer-limits.js';
 import type { Random } from '../../../protocol/platform/env.js';

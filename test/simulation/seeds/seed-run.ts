@@ -8,7 +8,7 @@
 import { decodeEntry, encodeTickEntry } from '../../../node/engine/log-entries.js';
 import { RULES_V9 } from '../../../node/engine/rules.js';
 import { FILE_SETTINGS, fileLimitsFor } from '../../../node/files/settings.js';
-import { toProposal } from '../../../node/replicas/replica.js';
+import { toProposal } from '../../../node/replication/replicas/replica.js';
 import type { MachineLimits } from '../../../node/state-machine/create-machines.js';
 import { StorageError } from '../../../node/storage/errors.js';
 import { decode, encode } from '../../../protocol/encoding/codec.js';

@@ -2,7 +2,7 @@
  * Workload that reads and writes a few keys through node caches, near caches and the Raft log, and checks that each key
  * behaves as a linearizable register.
  */
-import type { Node } from '../../../node/server/node.js';
+import type { Node } from '../../../node/process/server/node.js';
 import type { CallOptions, Cluster, WriteResult } from '../../../protocol/client/types.js';
 import { withDecodedValue } from '../../../protocol/coherence/wire.js';
 import { decode, encode } from '../../../protocol/encoding/codec.js';

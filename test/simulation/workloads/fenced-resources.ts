@@ -2,7 +2,7 @@
  * The resources that locks protect in the lock workload. Holders read, modify and write them with their fencing tokens.
  */
 
-import { FENCE_PRUNE_THRESHOLD } from '../../../node/leader/fence-pruner.js';
+import { FENCE_PRUNE_THRESHOLD } from '../../../node/replication/leader/fence-pruner.js';
 import type { Cluster } from '../../../protocol/client/types.js';
 import { decode, encode } from '../../../protocol/encoding/codec.js';
 import type { ConcordError } from '../../../protocol/errors.js';

@@ -2,7 +2,7 @@
  * Workload of job producers and workers. At the end it drains all queues, and checks that no job was lost or
  * redelivered without a valid cause.
  */
-import type { Node } from '../../../node/server/node.js';
+import type { Node } from '../../../node/process/server/node.js';
 import type { Cluster } from '../../../protocol/client/types.js';
 import { routeQueue } from '../../../protocol/schema/routing.js';
 import { CallChecker } from '../checkers/call-checker.js';

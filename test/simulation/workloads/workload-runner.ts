@@ -2,7 +2,7 @@
  * Runs the clients of any workload: connects them, starts their actions at random times, and pauses, kills and replaces
  * them.
  */
-import type { Node } from '../../../node/server/node.js';
+import type { Node } from '../../../node/process/server/node.js';
 import type { Cluster, Member } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import type { ClientIdentity } from '../../../protocol/platform/env.js';

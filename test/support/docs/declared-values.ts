@@ -15,9 +15,9 @@ import { QUEUE_DEFAULTS } from '../../../protocol/schema/services/queues/queue-s
 import { toLimitValues } from '../../../protocol/schema/services/service.js';
 import { mergeDeclarations } from '../../../protocol/schema/services/services.js';
 import { SHARDS_DEFAULT } from '../../../protocol/schema/shards.js';
+import { GATEWAY_LIMITS } from '../../../tui/gateway/limits.js';
 import { SCREEN_LIMITS } from '../../../tui/screen/state/screen-state.js';
 import { BATCH_LIMITS } from '../../../tui/tools/batch/limits.js';
-import { GATEWAY_LIMITS } from '../../../tui/tools/gateway/limits.js';
 import { projectRoot } from '../../mutations/project-files.js';
 
 const shardLimits = new ScaledLimits(SHARDS_DEFAULT);

@@ -4,12 +4,12 @@
  */
 
 import { encodeCommandEntry } from '../../../node/engine/log-entries.js';
-import type { RecoveredEntryBatch } from '../../../node/groups/create-raft-group.js';
-import { Groups } from '../../../node/groups/groups.js';
 import { type Requester, sendFailure } from '../../../node/network/client.js';
 import type { EntryBatch } from '../../../node/raft/entry-batch.js';
 import { DEFAULT_RAFT_SETTINGS, type PeerMessage, type RaftSettings } from '../../../node/raft/types.js';
-import { type CommandWaiter, type Replica, toProposal } from '../../../node/replicas/replica.js';
+import type { RecoveredEntryBatch } from '../../../node/replication/groups/create-raft-group.js';
+import { Groups } from '../../../node/replication/groups/groups.js';
+import { type CommandWaiter, type Replica, toProposal } from '../../../node/replication/replicas/replica.js';
 import { ReadHandler } from '../../../node/requests/reads.js';
 import type { GroupMachine } from '../../../node/state-machine/group-machine.js';
 import type { RecoveredGroups } from '../../../node/storage/write-ahead-log.js';

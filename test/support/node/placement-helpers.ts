@@ -1,6 +1,6 @@
 /** Helpers for tests of the placement planner: shard layouts, membership changes and measurements. */
 import * as fc from 'fast-check';
-import { planPlacements, type ShardPlacement } from '../../../node/shards/plan.js';
+import { planPlacements, type ShardPlacement } from '../../../node/replication/shards/plan.js';
 
 export type ShardLayout = readonly ShardPlacement[];
 

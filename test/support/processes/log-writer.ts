@@ -1,6 +1,6 @@
 /** A program that opens a node's log and writes to it. Arguments: the data directory and a `LogWriterMode`. */
 import { fstatSync } from 'node:fs';
-import { openNodeLog } from '../../../node/monitoring/log.js';
+import { openNodeLog } from '../../../node/process/monitoring/log.js';
 
 const [directory = '', mode = ''] = process.argv.slice(2);
 

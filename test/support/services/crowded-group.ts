@@ -9,8 +9,8 @@ import {
   encodeTimestampEntry,
 } from '../../../node/engine/log-entries.js';
 import type { LogPosition } from '../../../node/engine/service.js';
-import { batchSessions } from '../../../node/leader/session-batches.js';
 import { NEWEST_ENTRY_VERSION } from '../../../node/raft/entry-batch.js';
+import { batchSessions } from '../../../node/replication/leader/session-batches.js';
 import { createCoordinationMachine, createShardMachine } from '../../../node/state-machine/create-machines.js';
 import type { ApplyResult, GroupMachine } from '../../../node/state-machine/group-machine.js';
 import type { ArgumentOf, OperationName } from '../../../protocol/schema/operations.js';

@@ -1,9 +1,9 @@
 /** A shard together with a leader that plans its cron schedules, on clocks that the test controls. */
 
 import { decodeEntry, encodeTimestampEntry } from '../../../node/engine/log-entries.js';
-import { CronPlanner } from '../../../node/leader/cron-planner.js';
-import { planRun } from '../../../node/leader/next-run.js';
-import type { Replica } from '../../../node/replicas/replica.js';
+import { CronPlanner } from '../../../node/replication/leader/cron-planner.js';
+import { planRun } from '../../../node/replication/leader/next-run.js';
+import type { Replica } from '../../../node/replication/replicas/replica.js';
 import { findCronProblem } from '../../../node/requests/cron-check.js';
 import { ShardQueueService } from '../../../node/services/queues/queues.js';
 import { encode } from '../../../protocol/encoding/codec.js';

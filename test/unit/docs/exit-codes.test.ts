@@ -3,8 +3,8 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { parse, parseAllDocuments } from 'yaml';
-import { NODE_EXIT } from '../../../node/config/exit-codes.js';
-import { renderUnit } from '../../../node/setup/systemd-unit.js';
+import { NODE_EXIT } from '../../../node/process/config/exit-codes.js';
+import { renderUnit } from '../../../node/process/setup/systemd-unit.js';
 import { projectRoot } from '../../mutations/project-files.js';
 import { readExitCodeTable } from '../../support/docs/exit-code-table.js';
 

@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { METRIC_PREFIX, METRICS } from '../../../protocol/schema/metrics.js';
 import type { MetricDeclaration, MetricKind } from '../../../protocol/schema/primitives/metric.js';
-import { GATEWAY_METRIC_PREFIX, GATEWAY_METRICS } from '../../../tui/tools/gateway/metrics.js';
+import { GATEWAY_METRIC_PREFIX, GATEWAY_METRICS } from '../../../tui/gateway/metrics.js';
 import { readGeneratedPage, replaceSection } from '../../support/docs/doc-pages.js';
 
 function formatMetricsTable(prefix: string, metrics: Record<string, MetricDeclaration<MetricKind, string>>): string {

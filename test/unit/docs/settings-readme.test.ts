@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { parse } from 'yaml';
 import { DEFAULT_CACHE_SETTINGS } from '../../../node/cache/node-cache.js';
-import { readConfig } from '../../../node/config/config.js';
+import { readConfig } from '../../../node/process/config/config.js';
 import { DEFAULT_RAFT_SETTINGS } from '../../../node/raft/types.js';
 import { baseUnitOfSetting, formatQuantity } from '../../../protocol/config/quantity.js';
 import {

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { RULES_V6 } from '../../../node/engine/rules.js';
 import { ConnectionSlots } from '../../../node/network/connection-slots.js';
-import { FAST_GROWTH_GARBAGE_BYTES } from '../../../node/runtime/heap.js';
+import { FAST_GROWTH_GARBAGE_BYTES } from '../../../node/process/runtime/heap.js';
 import { shardCapacityOf } from '../../../node/services/queues/core/limits.js';
 import { ScaledLimits } from '../../../node/state-machine/scaled-limits.js';
 import { type BufferLimits, fitBufferLimits } from '../../../protocol/config/buffer-limits.js';

@@ -5,7 +5,7 @@ import { ranged } from '../../../protocol/schema/primitives/bounds.js';
 import { param, params } from '../../../protocol/schema/primitives/params.js';
 import { command } from '../../../protocol/schema/services/service.js';
 import { flagsOf, toOptions } from '../../../tui/commands/definitions/param-flags.js';
-import { schemaOf } from '../../../tui/tools/gateway/route.js';
+import { schemaOf } from '../../../tui/gateway/route.js';
 
 const PARAMS = params(
   param('name', text(8), 'the name'),

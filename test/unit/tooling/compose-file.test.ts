@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { parse } from 'yaml';
-import { createGatewayCommand } from '../../../tui/tools/gateway/options.js';
+import { createGatewayCommand } from '../../../tui/gateway/options.js';
 import { projectRoot } from '../../mutations/project-files.js';
 
 describe('the gateway in the Compose file', () => {

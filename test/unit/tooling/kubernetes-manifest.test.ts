@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { parse, parseAllDocuments } from 'yaml';
 import { SETTINGS } from '../../../protocol/config/settings.js';
-import { createGatewayCommand } from '../../../tui/tools/gateway/options.js';
+import { createGatewayCommand } from '../../../tui/gateway/options.js';
 import type { Labels, Pod, Resource } from '../../kubernetes/api-objects.js';
 import {
   ALERTS_PATH,

@@ -109,7 +109,9 @@ describe('the check of layers', () => {
   });
 
   it('rejects files and sockets in deterministic code, and any outside import in the Raft core', () => {
-    const deterministic = modules.filter((module) => /^node\/(state-machine|services|engine|shards)/.test(module));
+    const deterministic = modules.filter((module) =>
+      /^node\/(state-machine|services|engine|replication\/shards)/.test(module),
+    );
     expectRejected([
       ...deterministic.flatMap((from) => ['node:fs', 'node:fs/promises', 'node:net'].map((to): Import => [from, to])),
       ['node/raft', 'node:crypto'],
@@ -155,7 +157,7 @@ describe('the layers in the manual', () => {
 
   it('are those of node/, protocol/ and tui/ on the architecture page', () => {
     expect(readLayers('node/README.md', '| Layer | Module |', 1)).to.deep.equal(LAYERS['node']);
-    for (const directory of ['protocol', 'tui'])
+    for (const directory of ['node/process', 'node/replication', 'protocol', 'tui'])
       expect(readLayers('node/README.md', `| Module in \`${directory}/\``, 0)).to.deep.equal(LAYERS[directory]);
   });
 

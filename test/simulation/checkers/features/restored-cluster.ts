@@ -2,7 +2,7 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { restoreBackup } from '../../../../node/startup/restore-backup.js';
+import { restoreBackup } from '../../../../node/process/startup/restore-backup.js';
 import { SimulatedCluster } from '../../cluster/cluster.js';
 import { CLUSTER_NAME } from '../../cluster/nodes.js';
 

@@ -3,7 +3,7 @@
  * syncs.
  */
 import { expect } from 'chai';
-import type { Replica } from '../../../../node/replicas/replica.js';
+import type { Replica } from '../../../../node/replication/replicas/replica.js';
 import { EnqueueLoad, STEP_TIMEOUT_MS, startCluster } from '../scenario-helpers.js';
 
 const SYNC_MS = 10;

@@ -1,7 +1,7 @@
 /** Tests the work that three nodes with 32 shards do per command and while idle. Time is simulated, so counts are exact. */
 import { expect } from 'chai';
-import { Groups } from '../../../../node/groups/groups.js';
-import { Replica } from '../../../../node/replicas/replica.js';
+import { Groups } from '../../../../node/replication/groups/groups.js';
+import { Replica } from '../../../../node/replication/replicas/replica.js';
 import { JobFeatures } from '../../../../node/services/queues/core/job-feature.js';
 import { WriteAheadLog } from '../../../../node/storage/write-ahead-log.js';
 import type { Cluster } from '../../../../protocol/client/types.js';

@@ -1,6 +1,6 @@
 /** Tests which history a cluster drops at a shard's limit, and how it reports that. */
 import { expect } from 'chai';
-import { findLimitWarnings } from '../../../../node/monitoring/limit-usage.js';
+import { findLimitWarnings } from '../../../../node/process/monitoring/limit-usage.js';
 import { QUEUE_LIMITS } from '../../../../node/services/queues/core/limits.js';
 import { limitProblems } from '../../../../tui/health/limit-problems.js';
 import { SimulatedCluster } from '../../cluster/cluster.js';

@@ -1,6 +1,6 @@
 /** Tests subscriptions, which serve job event listeners and `result()` from the leader's applied state. */
 import { expect } from 'chai';
-import type { Replica } from '../../../../node/replicas/replica.js';
+import type { Replica } from '../../../../node/replication/replicas/replica.js';
 import type { Cluster, JobEvent, Queue } from '../../../../protocol/client/types.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { LIMITS } from '../../../../protocol/limits.js';

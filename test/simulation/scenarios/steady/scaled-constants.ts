@@ -11,7 +11,7 @@ const CONSTANTS_BY_FILE: Readonly<Record<string, Readonly<Record<string, number>
   'node/files/grace-periods.js': { BUCKET_BITS: 4096 },
   'node/files/incremental-hashes.js': { CACHED_STATES_MAX: 2 },
   'node/files/version-reporter.js': { PROGRESS_REPORT_DELAY_MS: 5000 },
-  'node/leader/fence-pruner.js': { FENCE_PRUNE_THRESHOLD: 2 },
+  'node/replication/leader/fence-pruner.js': { FENCE_PRUNE_THRESHOLD: 2 },
   'node/requests/audit.js': { RECENT_COMMANDS_MAX: 2 },
   'node/requests/session-addresses.js': { STALE_ADDRESSES_MAX: 0 },
   'node/services/cache/line-releases.js': { SWEEP_MS: 5000 },

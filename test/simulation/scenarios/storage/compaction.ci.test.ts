@@ -1,6 +1,6 @@
 /** Tests the admin request `compact`, which returns a node's unused disk space to the file system. */
 import { expect } from 'chai';
-import type { Replica } from '../../../../node/replicas/replica.js';
+import type { Replica } from '../../../../node/replication/replicas/replica.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
 import { ConcordError } from '../../../../protocol/errors.js';
 import type { CompactionState } from '../../../../protocol/schema/compaction.js';

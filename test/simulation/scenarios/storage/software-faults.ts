@@ -1,5 +1,5 @@
 /** A simulated cluster into which tests inject software bugs: operations that throw, and incorrect rows. */
-import type { Replica } from '../../../../node/replicas/replica.js';
+import type { Replica } from '../../../../node/replication/replicas/replica.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
 import { ConcordError } from '../../../../protocol/errors.js';
 import type { ComparisonResult, GroupState } from '../../../../protocol/schema/node-state.js';

@@ -10,7 +10,7 @@ import { LOCK_MODES } from '../../../../protocol/schema/services/locks.js';
 import { packPermissions } from '../../../../protocol/schema/services/users.js';
 import { hashSecret } from '../../../../protocol/secrets/secret.js';
 import { getOrInsert } from '../../../../protocol/util/maps.js';
-import { type LeaseRequest, Leases } from '../../../../tui/tools/gateway/leases.js';
+import { type LeaseRequest, Leases } from '../../../../tui/gateway/leases.js';
 import { type CallChecker, SLOWEST_CLOCK_RATE } from '../../checkers/call-checker.js';
 import { InvariantViolation } from '../../checkers/invariant-violation.js';
 import type { ClientWorkload } from '../workload-runner.js';

@@ -2,7 +2,7 @@
  * Workload in which clients log in as users while an operator changes their permissions, removes them and recreates
  * them.
  */
-import type { Node } from '../../../../node/server/node.js';
+import type { Node } from '../../../../node/process/server/node.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
 import { decode } from '../../../../protocol/encoding/codec.js';
 import type { ClientIdentity } from '../../../../protocol/platform/env.js';

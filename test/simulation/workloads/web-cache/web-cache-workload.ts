@@ -3,8 +3,8 @@
  * further keys are filled by `getOrSet()`. Some clients and nodes behave like those of release 0.7.0.
  */
 
-import type { Replica } from '../../../../node/replicas/replica.js';
-import type { Node } from '../../../../node/server/node.js';
+import type { Node } from '../../../../node/process/server/node.js';
+import type { Replica } from '../../../../node/replication/replicas/replica.js';
 import type { CallOptions, Cluster } from '../../../../protocol/client/types.js';
 import { decode } from '../../../../protocol/encoding/codec.js';
 import { OPERATIONS, type ResultOf } from '../../../../protocol/schema/operations.js';

@@ -1,6 +1,6 @@
 /** BullMQ's Redis keys in memory, so that the import is also tested without redis-server. */
 import { Job, type Queue } from 'bullmq';
-import type { RedisServer } from '../../../../tui/tools/import/redis-queues.js';
+import type { RedisServer } from '../../../../tui/bullmq-move/redis-queues.js';
 import { stub } from '../../stub.js';
 
 export class RedisKeys implements RedisServer {

@@ -4,7 +4,7 @@ import { expect } from 'chai';
 import * as fc from 'fast-check';
 import { encodeExpireEntry, encodeTokenFloorEntry } from '../../../../node/engine/log-entries.js';
 import { RULES_V9 } from '../../../../node/engine/rules.js';
-import { type HeldTokenView, PrunePlanner } from '../../../../node/leader/fence-pruner.js';
+import { type HeldTokenView, PrunePlanner } from '../../../../node/replication/leader/fence-pruner.js';
 import {
   type CoordinationMachine,
   createCoordinationMachine,

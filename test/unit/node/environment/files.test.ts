@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import type { Callback, File, FileSystem } from '../../../../node/environment/environment.js';
 import { realFileSystem } from '../../../../node/environment/real-file-system.js';
-import { createRealEnvironment } from '../../../../node/startup/real-environment.js';
+import { createRealEnvironment } from '../../../../node/process/startup/real-environment.js';
 import { SimulatedDisk } from '../../../simulation/environment/disk.js';
 import { type CrashOutcome, SECTOR_BYTES } from '../../../simulation/environment/inode.js';
 import { describeFilesCompliance, errorCodeOf, toPromise } from '../../../support/storage/files-compliance.js';

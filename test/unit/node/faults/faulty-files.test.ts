@@ -6,7 +6,7 @@ import { expect } from 'chai';
 import type { Callback, File } from '../../../../node/environment/environment.js';
 import { realFileSystem } from '../../../../node/environment/real-file-system.js';
 import { FaultyFiles, flipBit } from '../../../../node/faults/faulty-files.js';
-import { createRealEnvironment } from '../../../../node/startup/real-environment.js';
+import { createRealEnvironment } from '../../../../node/process/startup/real-environment.js';
 import { SimulatedDisk } from '../../../simulation/environment/disk.js';
 import { describeFilesCompliance, errorCodeOf, toPromise } from '../../../support/storage/files-compliance.js';
 import { VirtualTime } from '../../../support/virtual-time.js';

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { type NetworkHandlers, NodeNetwork } from '../../../../node/network/network.js';
-import { createRealEnvironment } from '../../../../node/startup/real-environment.js';
+import { createRealEnvironment } from '../../../../node/process/startup/real-environment.js';
 import { newIdentity } from '../../../../node/storage/identity.js';
 import { stub } from '../../../support/stub.js';
 

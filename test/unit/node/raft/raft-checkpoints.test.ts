@@ -1,7 +1,7 @@
 /** Tests log compaction up to a checkpoint, and starting from a checkpoint (Raft thesis, chapter 5). */
 import { expect } from 'chai';
 import { InvariantError } from '../../../../node/raft/types.js';
-import { Replica, type ReplicaHost } from '../../../../node/replicas/replica.js';
+import { Replica, type ReplicaHost } from '../../../../node/replication/replicas/replica.js';
 import { createShardMachine } from '../../../../node/state-machine/create-machines.js';
 import type { ReplicaCounts } from '../../../../node/stats/replica-counts.js';
 import {

@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { encodeTickEntry } from '../../../../node/engine/log-entries.js';
 import { ThriftSchedule } from '../../../../node/raft/thrift-schedule.js';
 import { DEFAULT_RAFT_SETTINGS } from '../../../../node/raft/types.js';
-import { toProposal } from '../../../../node/replicas/replica.js';
+import { toProposal } from '../../../../node/replication/replicas/replica.js';
 import { GroupsFixture } from '../../../support/node/groups-fixture.js';
 
 const { thrift_ms } = DEFAULT_RAFT_SETTINGS;

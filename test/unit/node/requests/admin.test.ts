@@ -1,7 +1,7 @@
 /** Tests that a node responds to every admin request, whether the data comes from memory or from disk. */
 import { expect } from 'chai';
 import { encodeFirstCommandEntry, encodeTickEntry } from '../../../../node/engine/log-entries.js';
-import { toProposal } from '../../../../node/replicas/replica.js';
+import { toProposal } from '../../../../node/replication/replicas/replica.js';
 import { AdminHandler } from '../../../../node/requests/admin.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { GroupsFixture, RecordingClient } from '../../../support/node/groups-fixture.js';

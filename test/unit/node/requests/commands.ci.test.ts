@@ -3,7 +3,7 @@
  * known, and deadlines.
  */
 import { expect } from 'chai';
-import type { Replica } from '../../../../node/replicas/replica.js';
+import type { Replica } from '../../../../node/replication/replicas/replica.js';
 import { CommandHandler } from '../../../../node/requests/commands.js';
 import type { Admission } from '../../../../node/storage/disk-reserve.js';
 import { encode } from '../../../../protocol/encoding/codec.js';

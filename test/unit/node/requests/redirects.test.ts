@@ -1,7 +1,7 @@
 /** Tests which cluster members a node reports to clients. */
 import { expect } from 'chai';
-import type { Groups } from '../../../../node/groups/groups.js';
 import type { NodeNetwork } from '../../../../node/network/network.js';
+import type { Groups } from '../../../../node/replication/groups/groups.js';
 import { Redirects } from '../../../../node/requests/redirects.js';
 import type { ClusterMember } from '../../../../node/services/cluster/members.js';
 import type { MessageOf } from '../../../../protocol/wire/messages.js';

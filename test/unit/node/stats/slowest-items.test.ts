@@ -1,7 +1,7 @@
 /** Tests the list of the last hour's slowest commands, and the breakdown of what each waited for. */
 import { expect } from 'chai';
 import type { EntryTimes } from '../../../../node/raft/view.js';
-import { isForegroundOperation, longestWaits } from '../../../../node/replicas/slow-command.js';
+import { isForegroundOperation, longestWaits } from '../../../../node/replication/replicas/slow-command.js';
 import { SLOWEST_ITEMS_MAX, SlowestItems } from '../../../../node/stats/slowest-items.js';
 import { OPERATIONS } from '../../../../protocol/schema/operations.js';
 

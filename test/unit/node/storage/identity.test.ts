@@ -1,7 +1,7 @@
 /** Tests that a node's identity file is replaced atomically, and is rejected if it is corrupt. */
 import { expect } from 'chai';
 import type { Callback, Environment, FileError, FileSystem } from '../../../../node/environment/environment.js';
-import { type LoadedIdentity, loadIdentity, persistIdentity } from '../../../../node/startup/load-identity.js';
+import { type LoadedIdentity, loadIdentity, persistIdentity } from '../../../../node/process/startup/load-identity.js';
 import { StorageError } from '../../../../node/storage/errors.js';
 import { type Identity, newIdentity, readIdentity, writeIdentity } from '../../../../node/storage/identity.js';
 import { SimulatedDisk } from '../../../simulation/environment/disk.js';

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import * as fc from 'fast-check';
-import { createRealEnvironment } from '../../../../node/startup/real-environment.js';
+import { createRealEnvironment } from '../../../../node/process/startup/real-environment.js';
 import { parseSegmentName } from '../../../../node/storage/segment.js';
 import {
   type EntryBatchHeader,

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { parse } from 'yaml';
-import { readConfig } from '../../../../node/config/config.js';
+import { readConfig } from '../../../../node/process/config/config.js';
 import { ConcordError } from '../../../../protocol/errors.js';
 import { findNamedCluster } from '../../../../tui/config/named-clusters.js';
 import { parseConfig } from '../../../../tui/supervisor/config.js';

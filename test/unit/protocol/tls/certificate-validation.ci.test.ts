@@ -11,7 +11,7 @@ import {
   CertificateReloader,
   describeLockout,
   readCertificates,
-} from '../../../../node/startup/certificate-reloader.js';
+} from '../../../../node/process/startup/certificate-reloader.js';
 import { pemPathsIn } from '../../../../protocol/tls/certificate-files.js';
 import { type PemFiles, parseCredentials } from '../../../../protocol/tls/credentials.js';
 import { TlsNetwork } from '../../../../protocol/tls/network.js';

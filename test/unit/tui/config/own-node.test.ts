@@ -4,7 +4,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { MemberAddressWriter } from '../../../../node/startup/member-addresses.js';
+import { MemberAddressWriter } from '../../../../node/process/startup/member-addresses.js';
 import { readMemberAddresses } from '../../../../protocol/config/member-addresses.js';
 import { generateSecret } from '../../../../protocol/secrets/secret.js';
 import { keyIdOf } from '../../../../protocol/tls/chain.js';

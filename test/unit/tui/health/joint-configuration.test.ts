@@ -1,6 +1,6 @@
 /** Tests that all reports of the failure tolerance agree, also while a Raft group changes its voters. */
 import { expect } from 'chai';
-import { describeFaultTolerance } from '../../../../node/setup/setup.js';
+import { describeFaultTolerance } from '../../../../node/process/setup/setup.js';
 import type { CallResponse, Cluster } from '../../../../protocol/client/types.js';
 import { computeTolerance } from '../../../../protocol/schema/failure-tolerance.js';
 import type { GroupState, NodeState } from '../../../../protocol/schema/node-state.js';

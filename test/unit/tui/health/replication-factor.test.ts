@@ -1,8 +1,8 @@
 /** Tests the replication factor and zones: in the settings, the cluster map, the cache and the CLI's reports. */
 import { expect } from 'chai';
 import { BackupReplication } from '../../../../node/cache/backup-replication.js';
-import { readConfig } from '../../../../node/config/config.js';
-import { ZoneReporter } from '../../../../node/placement/zone-reporter.js';
+import { readConfig } from '../../../../node/process/config/config.js';
+import { ZoneReporter } from '../../../../node/replication/placement/zone-reporter.js';
 import { TimerHeap } from '../../../../protocol/platform/timer-heap.js';
 import { computeTolerance } from '../../../../protocol/schema/failure-tolerance.js';
 import { formatToleranceLines } from '../../../../tui/commands/definitions/cluster/tolerance-text.js';

@@ -5,7 +5,7 @@ import { encodeTickEntry, encodeTimestampEntry } from '../../../../../node/engin
 import { RULES_V4, StateMachineRules } from '../../../../../node/engine/rules.js';
 import { keyPrefixOf } from '../../../../../node/engine/tables/checkpoint-view.js';
 import { Tables } from '../../../../../node/engine/tables/tables.js';
-import { GroupRows } from '../../../../../node/groups/group-rows.js';
+import { GroupRows } from '../../../../../node/replication/groups/group-rows.js';
 import { QUEUE_LIMITS, type QueueLimits } from '../../../../../node/services/queues/core/limits.js';
 import { MessageGroups } from '../../../../../node/services/queues/delivery/message-groups.js';
 import { ShardQueueService } from '../../../../../node/services/queues/queues.js';

@@ -2,9 +2,9 @@
 import { expect } from 'chai';
 import { decodeEntry, encodeTimestampEntry, type PlannedRun } from '../../../../../node/engine/log-entries.js';
 import { Tables } from '../../../../../node/engine/tables/tables.js';
-import { CronPlanner } from '../../../../../node/leader/cron-planner.js';
 import { NEWEST_ENTRY_VERSION } from '../../../../../node/raft/entry-batch.js';
-import type { Replica } from '../../../../../node/replicas/replica.js';
+import { CronPlanner } from '../../../../../node/replication/leader/cron-planner.js';
+import type { Replica } from '../../../../../node/replication/replicas/replica.js';
 import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
 import { listSchedules, setSchedule } from '../../../../../protocol/client/queues/schedules.js';
 import type { ScheduleOptions } from '../../../../../protocol/client/types.js';

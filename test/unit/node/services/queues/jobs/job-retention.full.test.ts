@@ -4,7 +4,7 @@ import { encodeTickEntry, encodeTimestampEntry } from '../../../../../../node/en
 import { RULES_V5 } from '../../../../../../node/engine/rules.js';
 import { keyPrefixOf } from '../../../../../../node/engine/tables/checkpoint-view.js';
 import { Tables } from '../../../../../../node/engine/tables/tables.js';
-import { GroupRows } from '../../../../../../node/groups/group-rows.js';
+import { GroupRows } from '../../../../../../node/replication/groups/group-rows.js';
 import { MESSAGES_TABLE, MessageStore } from '../../../../../../node/services/messages/message-store.js';
 import { createShardMachine } from '../../../../../../node/state-machine/create-machines.js';
 import { encode } from '../../../../../../protocol/encoding/codec.js';

@@ -1,0 +1,118 @@
+/**
+ * Keeps a node with an empty data directory from bootstrapping its cluster a second time. The peer handshake protects a
+ * cluster with several initial members. A node that bootstraps alone needs no consent, so the evidence of its first
+ * start must be outside the data directory.
+ */
+import { appendFileSync, existsSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { ConcordError } from '../../../protocol/errors.js';
+import { identityPath } from '../../storage/identity.js';
+import { ORIGIN_FILE } from '../../storage/node-files.js';
+import type { NodeConfig, ResolvedConfig } from '../config/config.js';
+import { MissingDataError } from '../config/exit-codes.js';
+
+/** The header of a settings file from `concord-node setup`. Release 0.2.0 wrote it without `bootstrap: false`. */
+export const SETUP_HEADER = '# Written by `concord-node setup`.';
+
+type NodeIdAndDirectory = Pick<NodeConfig, 'id' | 'data'>;
+
+export function wouldBootstrap({ id, data, peers, from }: NodeConfig): boolean {
+  return (peers.has(id) || from !== '') && !existsSync(identityPath(data));
+}
+
+/** @throws ConcordError BAD_CONFIG if the node would bootstrap a cluster that was bootstrapped before */
+export function checkBootstrap({ config, origins }: Pick<ResolvedConfig, 'config' | 'origins'>): void {
+  if (existsSync(identityPath(config.data))) return;
+  const isFromSetup = (origin: string) => readIfPossible(origin).startsWith(SETUP_HEADER);
+  if (isFromSetup(origins.data) && !existsSync(config.data))
+    throw lostDataError(config, 'that directory, which `concord-node setup` created, is missing');
+  if (!wouldBootstrap(config)) return;
+  if ([origins.peers, origins.from].some(isFromSetup) && (origins.bootstrap === 'default' || !config.bootstrap))
+    throw lostDataError(config, 'its cluster was already bootstrapped by `concord-node setup`');
+  if (!config.bootstrap) throw lostDataError(config, 'the setting `bootstrap` is false');
+  if (config.from !== '' && wasRestored(config)) {
+    const advice = `To restore the backup as a new cluster, delete ${restoreLogPath(config.from)}.`;
+    throw lostDataError(config, `it was started there with ${config.from} before`, advice);
+  }
+}
+
+/** Creates the error for a node that has lost its data. `evidence` states why the node cannot be new. */
+export function lostDataError({ id, data }: NodeIdAndDirectory, evidence: string, advice?: string): ConcordError {
+  const lines = [
+    `${id} has no data in ${data}, and ${evidence}. If its disk is not mounted, mount it. If the data is lost:`,
+    `  1. On another node, run \`concord remove ${id} --force --yes\`.`,
+    '  2. On a machine from `concord-node setup`, run `concord-node reset --yes`, and then the line that `concord invite`',
+    '     prints on another node. In a container, restart the node. Otherwise, start it with an empty data directory,',
+    '     a new --id, and --join instead of --peers or --from.',
+    'If no majority is left, see `concord-node recover --help`, or restore a backup.',
+  ];
+  return new MissingDataError([...lines, ...(advice === undefined ? [] : [advice])].join('\n'));
+}
+
+/** Adds the replacement procedure to the cluster's rejection of a node that lost its data or was removed. */
+export function explainLostData(error: Error, location: NodeIdAndDirectory & Pick<NodeConfig, 'rejoin'>): Error {
+  if (!(error instanceof ConcordError)) return error;
+  if (error.code === 'REMOVED' && location.rejoin) {
+    const advice = `${location.data} belongs to the removed node: to join again under a new ID, start with an empty volume (in Kubernetes, delete the pod's PersistentVolumeClaim and then the pod)`;
+    return new ConcordError('REMOVED', `${error.message}. ${advice}`, { details: error.details });
+  }
+  const isLost = error.code === 'NAME_TAKEN' || error.details['data_lost'] === true;
+  return isLost ? lostDataError(location, `the cluster rejects it (${error.message})`) : error;
+}
+
+/** Records in the data directory which backup it came from, because the backup's own folder can be read-only. */
+export function recordOrigin({ data, from }: Pick<NodeConfig, 'data' | 'from'>): void {
+  // The next start with a pipe brings new data, so it is no restart.
+  if (isRegularFile(from)) writeFileSync(join(data, ORIGIN_FILE), from, { flush: true });
+}
+
+/** True if a start would call `checkOrigin`. With `rejoin`, that depends on the other members. */
+export function isRestoreOnUsedDirectory({ data, from, rejoin }: NodeConfig): boolean {
+  return from !== '' && !rejoin && existsSync(identityPath(data));
+}
+
+/** @throws ConcordError BAD_CONFIG unless the existing node was restored from `from`, which makes this a restart */
+export function checkOrigin(config: NodeIdAndDirectory & Pick<NodeConfig, 'from'>): void {
+  if (readIfPossible(join(config.data, ORIGIN_FILE)) === config.from || wasRestored(config)) return;
+  throw new ConcordError(
+    'BAD_CONFIG',
+    `${config.from} was not restored, because ${config.data} already holds a node. To restore it, stop all nodes, and start this one with a new, empty data directory. To start the existing node, replace --from with --join and the address of any member`,
+  );
+}
+
+/** Records next to the backup that a node has started with it, so a lost disk cannot restore it. False if that fails. */
+export function recordRestore(config: NodeIdAndDirectory & Pick<NodeConfig, 'from'>): boolean {
+  try {
+    // A pipe cannot be restored twice by accident, and a deleted backup cannot be restored at all.
+    if (!isRegularFile(config.from) || wasRestored(config)) return true;
+    appendFileSync(restoreLogPath(config.from), restoreLogLine(config), { flush: true });
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+function isRegularFile(path: string): boolean {
+  return statSync(path, { throwIfNoEntry: false })?.isFile() === true && !/^\/(dev\/(stdin|fd\/)|proc\/)/.test(path);
+}
+
+function wasRestored(config: NodeIdAndDirectory & Pick<NodeConfig, 'from'>): boolean {
+  return readIfPossible(restoreLogPath(config.from)).includes(restoreLogLine(config));
+}
+
+function restoreLogPath(backup: string): string {
+  return `${backup}.restored`;
+}
+
+function restoreLogLine({ id, data }: NodeIdAndDirectory): string {
+  return `${JSON.stringify({ id, data })}\n`;
+}
+
+/** Returns '' unless the path is a readable regular file, because reading a pipe could block. */
+function readIfPossible(path: string): string {
+  try {
+    return statSync(path).isFile() ? readFileSync(path, 'utf8') : '';
+  } catch {
+    return '';
+  }
+}
