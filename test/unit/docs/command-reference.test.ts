@@ -88,7 +88,7 @@ const SHELL_COMMAND_OUTPUTS: Readonly<Record<ShellFormName, { readonly output: s
   drill: { output: 'a report and a recording for each drill; see [Drills](../drills.md)' },
   exec: { output: 'the output of each command', codes: 'the highest exit code of the commands' },
   run: { output: 'a report for each file; see [Batch files](../batches.md)' },
-  bench: { output: 'a table of results; see [Benchmarks](../../../test/bench/README.md)', codes: '0, 1, 2, 3' },
+  bench: { output: 'a table of results; see [Benchmarks](../../../node/docs/benchmarks.md)', codes: '0, 1, 2, 3' },
   replay: { output: 'the recorded screen', codes: '0; 1 if the recording cannot be read; 2 without a terminal' },
   completion: { output: 'the completion script', codes: '0, 2' },
 };

@@ -14,7 +14,7 @@ const isInHistory = (commit: string) =>
   canRun('git', '-C', PROJECT_ROOT, 'merge-base', '--is-ancestor', commit, 'HEAD');
 const FIRST_RELEASE_COMMIT = 'b0681a1';
 
-const BENCHMARK_PAGE = 'test/bench/README.md';
+const BENCHMARK_PAGE = 'node/docs/benchmarks.md';
 const CITED_COMMIT = /(?<=\bcommits?\s+`?)[0-9a-f]{7,40}\b/gi;
 const PROJECT_PATHS = ['.github', 'configs', 'node', 'protocol', 'test', 'tui'].flatMap((directory) =>
   readdirSync(join(PROJECT_ROOT, directory), { recursive: true, encoding: 'utf8' }).map((path) =>
