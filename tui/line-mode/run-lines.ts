@@ -201,7 +201,8 @@ async function printReply(reply: Reply, command: ParsedCommand | null, options: 
 
 /**
  * If a reply with messages that have left their queue was not written, repeats them on standard error. If that fails
- * too, calls `restore`. Returns true if there were such messages.
+ * too, calls `restore`, which adds their bodies to the end of the queue as new messages, without their options. Returns
+ * true if there were such messages.
  */
 async function rescueMessages(
   reply: Reply,

@@ -29,7 +29,7 @@ export const UNDO_COMMANDS: Partial<Record<CommandName, CommandName>> = {
 };
 const FORMER_NODES_MAX = 64;
 
-/** Returns the words in a command that stand for nodes, in a cluster whose nodes have these IDs. */
+/** Returns the words in a command that stand for nodes. A word that is one of the cluster's node `ids` is only an ID. */
 export function listNodeWords(command: ParsedCommand, ids: readonly string[]): NodeWord[] {
   return [...new Set(listNamedNodes(command))]
     .filter(isNodeWord)
@@ -104,6 +104,7 @@ async function takeFormerNode(role: NodeWord, command: ParsedCommand, call: Comm
     .filter(({ state, pid }) => (word === 'resume' ? state === 'paused' : pid === null))
     .map(({ id }) => id);
   const findIdle = (undo: CommandName) => formerFor(undo).findLast((id) => idle.includes(id));
+  // `remove follower` and `remove owner` prefer the node that the same word has killed or stopped, while it is down.
   // Released scripts rely on `remove leader` to remove the current leader.
   if (word === 'remove') return role === 'leader' ? undefined : findIdle('start');
   if (word !== 'start' && word !== 'resume') return isRepair(command) ? formerFor('heal').pop() : undefined;

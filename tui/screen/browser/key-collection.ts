@@ -127,7 +127,10 @@ async function findCopies({ cluster, options }: ClusterRequest, key: string) {
   return (await Promise.all(nodes.sort().map(queryNode))).flat();
 }
 
-/** Reads a value from a node that already has a copy, or else through the Raft log, which creates no copy. */
+/**
+ * Reads a value from a node that already has a copy, or else through the Raft log. That creates no copy, but makes an
+ * exclusive owner flush.
+ */
 async function readValue(
   request: ClusterRequest,
   key: string,
