@@ -111,10 +111,10 @@ describe('manual', () => {
     const tables = readProjectFile(BENCHMARK_PAGE).split('\n\n');
     const measured = tables.filter((block) => block.startsWith('| ')).flatMap(parseTable);
     const quoted = readTable('README.md', 'Load');
-    expect(quoted).to.not.be.empty;
+    expect(quoted).to.have.lengthOf.within(1, 6);
     for (const row of quoted) {
-      // The README appends the unit in parentheses. A cache load has a prefix, and is in one table for each unit.
-      const title = row['Load']?.replace(/^Cache: | \(.*\)$/g, '');
+      // The README appends the unit in parentheses.
+      const title = row['Load']?.replace(/ \(.*\)$/, '');
       const sources = measured.filter((other) => Object.values(other)[0] === title);
       const figures = sources.map((source) => [
         source['BullMQ on Concord'] ?? source['Concord'],
@@ -122,6 +122,11 @@ describe('manual', () => {
       ]);
       expect(figures, title).to.deep.include(Object.values(row).slice(1));
     }
+  });
+
+  it('names the release of the benchmarks in the README', () => {
+    const [release] = /release \d+\.\d+\.\d+/.exec(readProjectFile(BENCHMARK_PAGE)) ?? expect.fail('no release');
+    expect(readProjectFile('README.md')).to.include(release);
   });
 
   it('states the release and the machine of the benchmarks once, and a command for each table', () => {
