@@ -6,6 +6,7 @@ import { HISTORY_LINES_MAX } from './editor/history.js';
 import { WrappedSecretDetector } from './recording/wrapped-secrets.js';
 import type { HistoryFile } from './screen-context.js';
 
+/** The history file omits longer lines. */
 const LINE_LENGTH_MAX = 65_536;
 
 /** Opens the command history file; null disables persistence. Read and write errors are ignored. */

@@ -29,7 +29,7 @@ export const UNDO_COMMANDS: Partial<Record<CommandName, CommandName>> = {
 };
 const FORMER_NODES_MAX = 64;
 
-/** Returns the words in a command that stand for nodes. A word that is one of the cluster's node `ids` is only an ID. */
+/** Returns the words in a command that stand for nodes. A word that is also one of the node `ids` is an ID. */
 export function listNodeWords(command: ParsedCommand, ids: readonly string[]): NodeWord[] {
   return [...new Set(listNamedNodes(command))]
     .filter(isNodeWord)
