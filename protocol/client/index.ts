@@ -34,7 +34,9 @@ const DEFAULT_TIMEOUT_MS = 5000;
 
 /**
  * Connects to a cluster. Resolves when the first node has accepted the client and returned the list of members. The
- * client then connects to the other nodes in the background.
+ * client then connects to the other nodes in the background. If the client rejects a node's certificate, UNREACHABLE
+ * has `details.certificate`: `foreign_ca` or `foreign_name` if the secret is for another CA or cluster, and otherwise
+ * `invalid`.
  * @throws ConcordError UNREACHABLE if no node responds within `timeout_ms`; INVALID for an invalid option; or the error
  * with which all nodes reject the client, such as WRONG_CLUSTER, VERSION or LOGIN_FAILED
  */

@@ -44,7 +44,10 @@ export type * from './transactions/types.js';
 
 /** Options of `connect()`. */
 export interface ConnectOptions {
-  /** Addresses (`host:port`) of 1 to 64 nodes. One reachable node is enough: the client discovers the others. */
+  /**
+   * Addresses (`host:port`) of 1 to 64 nodes. One reachable node is enough: the client discovers the others. It keeps
+   * using these addresses afterwards.
+   */
   readonly nodes: readonly string[];
   /**
    * The expected cluster name. The client rejects nodes of any other cluster with WRONG_CLUSTER. Default: any cluster.
@@ -61,10 +64,10 @@ export interface ConnectOptions {
    */
   readonly follow?: boolean;
   /**
-   * The user's secret, as printed by `concord user`. A cluster with TLS requires it. Bytes must be UTF-8. A
-   * function is called for each new connection, and can be async. If the function fails at a reconnect, or takes more
-   * than 5 s, the client emits a process warning and retries. With a secret, the client sends nothing to a node of
-   * another cluster. Default: none (no TLS).
+   * The user's secret, as printed by `concord user`. A cluster with TLS requires it. Bytes must be UTF-8. A function is
+   * called for each new connection, and can be async. If its first call fails, `connect()` rejects. If it fails at a
+   * reconnect, or takes more than 5 s, the client emits the process warning `CONCORD_SECRET_UNREADABLE` and retries.
+   * With a secret, the client sends nothing to a node of another cluster. Default: none (no TLS).
    */
   readonly secret?: string | Uint8Array | (() => string | Uint8Array | PromiseLike<string | Uint8Array>);
   /**
@@ -109,6 +112,15 @@ export interface ConnectOptions {
 /**
  * A client's connection to a cluster, returned by `connect()`. It reconnects, follows leader changes and resends
  * requests automatically. `await using` closes it.
+ *
+ * A callback runs in the `AsyncLocalStorage` context of the call that received it. As usual in Node.js, a listener on
+ * an `AbortSignal` runs in the context that aborts the signal, unless you wrap it in `AsyncResource.bind()`.
+ * Connections and timers use the context in which the library was loaded, and not that of the request that connected
+ * the client.
+ *
+ * If a node accepts a connection but does not respond, the client waits at least 10 s before it opens another one to
+ * that address. If it needs the node, it also tries through another node after 2 s. If a command waits while no node is
+ * connected, the client repeats its attempt at one node after those 2 s.
  */
 export interface Cluster extends AsyncDisposable {
   /** This client's name: the `clientId` option of `connect()`, or a generated name. */
@@ -182,8 +194,15 @@ export interface Cluster extends AsyncDisposable {
   flow(root: FlowJob, options?: CallOptions): Promise<FlowResult>;
   /**
    * Calls `run`, commits the changes that it has collected, and resolves with its result. If another writer has changed
-   * a key that `run` has read, `run` is called again, so it must have no other side effects. If it throws, nothing changes.
-   * `timeout_ms` covers all attempts, including the time of `run`.
+   * a key that `run` has read, `run` is called again, so it must have no other side effects. If it throws, nothing
+   * changes. `timeout_ms` covers all attempts, including the time of `run`.
+   *
+   * If the timeout ends before a commit is sent, the call fails with CONFLICT or a definite TIMEOUT. An attempt that
+   * will be retried can read inconsistent values, so its exceptions are ignored. After a conflict, a read-only function
+   * runs again on a snapshot of the keys that it read, so frequent writers cannot starve it. A snapshot holds up to
+   * 16 KiB of keys and values. One client's conflicting transactions take turns, but different clients compete, and
+   * conflict more in a slow cluster. A nested transaction does not wait for a turn, and can conflict with the outer
+   * one.
    * @throws ConcordError CONFLICT if the attempts still conflict after `timeout_ms`, or an error of the other form
    */
   transaction<T>(run: (transaction: Transaction) => T | Promise<T>, options?: CallOptions): Promise<T>;
@@ -207,6 +226,10 @@ export interface Cluster extends AsyncDisposable {
    * list of up to 64 locks is acquired atomically: `run` receives the first, and `lock.context.held` has all. If any of
    * them is lost while `run` is running, `lock.signal` is aborted, and the call fails with LOCK_LOST after `run` has
    * finished.
+   *
+   * If `cluster.close()` is called while `run` is running, `lock.release()` still frees the lock, and the call fails
+   * with LOCK_LOST, whose `cause` is the error of `run`, if any. `hold_ms` still applies after `close()`, and so does
+   * the lock delay of a handle that was not released.
    * @throws ConcordError WOULD_BLOCK, LOCK_TIMEOUT, DEADLOCK or LOCK_LOST
    */
   withLock<T>(
@@ -218,8 +241,8 @@ export interface Cluster extends AsyncDisposable {
     },
   ): Promise<T>;
   /**
-   * Returns a handle for the semaphore with this name, of up to 255 characters. Create the semaphore first, with
-   * its `setLimit()`.
+   * Returns a handle for the semaphore with this name, of up to 255 characters. Its limit comes from the `limit` option
+   * of `acquire()`, or from `setLimit()`.
    */
   semaphore(name: string): Semaphore;
   /**
@@ -256,9 +279,10 @@ export interface Cluster extends AsyncDisposable {
     },
   ): () => void;
   /**
-   * Ends the session, which releases its locks and messages, and closes the connections. Reads, and calls that are
-   * waiting for a message or a lock, fail immediately with CLOSED. Other calls in flight get up to 3 s to complete.
-   * Before that, uploads of large jobs and results continue until they end, or make no progress for 10 s.
+   * Acknowledges finished jobs, ends the session, which releases its locks and messages, and closes the connections.
+   * Reads, and calls that are waiting for a message or a lock, fail immediately with CLOSED. Other calls in flight get
+   * up to 3 s to complete. Before that, uploads of large jobs and results continue until they end, or make no progress
+   * for 10 s.
    *
    * A running function of `withLock()` or `election.run()` keeps its locks until it ends, and a running handler keeps
    * its job. This call aborts their signals, and waits up to 2 s for them. The session then continues in the background

@@ -1,4 +1,4 @@
-/** The accepted differences from Redis. Each has a row under "Quirks of Redis" in protocol/client/docs/bullmq.md. */
+/** The accepted differences from Redis. Each is in "Quirks of Redis" in protocol/client/docs/bullmq-differences.md. */
 import { defaultRepeatStrategy, type RepeatOptions } from 'bullmq';
 import type { Handles } from './calls.js';
 import type { Call, JobEvent, LabelledOptions, Observation, QueueView, Step, View } from './steps.js';

@@ -8,6 +8,10 @@ import type { KeyRegistration, KeyWatch, RegisterOptions, WatchOptions } from '.
  * When a cache write is acknowledged. `quorum`: once it is durable on a majority of replicas. `memory`: once it is in
  * the memory of two nodes, so it is lost if both fail. It becomes durable on a majority about a second later, or before
  * the acknowledgement if no second node is available.
+ *
+ * A `memory` write is also flushed when either node fails, and a graceful shutdown completes and flushes it. Without a
+ * majority, the call waits for the Raft commit. If the node crashes before it responds, the call fails with TIMEOUT
+ * once the client learns of the crash, at the latest after its timeout or 45 s.
  */
 export type Durability = 'memory' | 'quorum';
 
@@ -17,11 +21,24 @@ export interface CacheOptions {
   readonly durability?: Durability;
 }
 
-/** Options of cache writes. */
+/**
+ * Options of cache writes.
+ *
+ * On each node, evictable keys can use the node setting `evictable_bytes`, but at most half of the disk space and of
+ * the key limit that other data leaves. A key counts with its value, four times its name and 200 bytes. A shard keeps
+ * as much as a majority of its replicas can hold, so one low disk among three evicts nothing, but can fill up. Eviction
+ * follows the write, so the keys can exceed the budget briefly. Watches see an eviction as a deletion, and ephemeral
+ * keys are never evicted.
+ *
+ * For eviction, writes and reads count as use. The cluster cannot see the hits of near caches, so a key in a near cache
+ * counts as used, up to a quarter of all keys. Hits at a node other than the key's home may not count. `concord keys`,
+ * `ttl`, `line` and `read --full` show whether a key is evictable, and the TUI's events show evictions.
+ */
 export interface WriteOptions extends CallOptions {
   /**
    * The time until the key expires, in milliseconds above 0, or Infinity. The time also passes while the cluster is
-   * stopped. Default: `update()` keeps the key's expiry; `set()`, `setMany()` and `cas()` remove it.
+   * stopped. The key expires in all caches at once, to within the network latency. Default: `update()` keeps the key's
+   * expiry; `set()`, `setMany()` and `cas()` remove it.
    */
   readonly expire_ms?: number;
   /**
@@ -142,15 +159,54 @@ export interface WriteResult {
  * A key-value cache that is coherent across the cluster: whichever node serves a read, it never returns a value that
  * was overwritten before the read began. Keys have 1 to 255 characters. Values are JSON values, bytes and dates, of up
  * to 900,000 bytes when encoded as MessagePack. Returned by `cluster.cache()`.
+ *
+ * Concurrent calls have no guaranteed order: a `get()` or a transaction can overtake a `set()`, and a `set()` can
+ * overtake an `update()`. `getMany()`, `setMany()` and `deleteMany()` take a collection of any size, or up to 1,000,000
+ * keys from another iterable, such as a generator.
+ *
+ * Reads and `memory` writes go to the key's home node, the leader of its shard, unless the call has `node`. While that
+ * node is unavailable, all clients use the same substitute. If only the route to it fails, the client resends its
+ * writes there through another node. The CLI and clients with `follow: false` use their first available node for all
+ * keys.
  */
 export interface Cache<T = unknown> {
-  /** Returns the key's value, or undefined if the key does not exist. */
+  /**
+   * Returns the key's value, or undefined if the key does not exist.
+   *
+   * A node caches a key at the second read of one version within 60 s, and the absence of a key after 32 reads within
+   * that time. `getMany()` and `entry()` do the same, and a near cache keeps an existing key at its first read. If a
+   * key's recent versions were each replaced after fewer than 8 reads, these calls cache a version only once it has had
+   * that many reads, so a key that is read and written in turns costs one commit per write. A scan larger than the
+   * node's cache displaces no cached key.
+   *
+   * A read with `node`, or while there is an `onInvalidate` listener, caches the key or its absence immediately.
+   * `ttl()`, a durable `update()` and other durable writes never cache it. If another node has the only copy of the
+   * key, as after a `memory` write with `node`, the read goes through the Raft log.
+   */
   get<V extends T = T>(key: string, options?: CallOptions): Promise<V | undefined>;
   /**
    * Returns the key's value. If the key does not exist, one call among all clients runs its `load` and stores the
    * result, while the others wait. If that `load` throws or times out, its call fails and another takes over. After
-   * waiting for two loads, a call starts its own. A result is returned but not stored if it is undefined or too large,
-   * or if the key was written or deleted while `load` ran.
+   * waiting for 2 loads, a call starts its own. A result is returned but not stored if it is undefined or too large, or
+   * if the key was written or deleted while `load` ran.
+   *
+   * A hit costs as much as a `get()`. A miss costs two commits, and needs write permission. A `load` can call
+   * `getOrSet()` for other keys; for its own key, it would wait until it times out. If the key is written or deleted
+   * while `load` runs, only calls that began before that `load` can return its result, and a waiting call takes over.
+   * `concord line KEY`, `lines` and the TUI show which client is loading a key, for how long, and how many wait.
+   *
+   * A `load` that returns a cycle or an unsupported type, such as a `Map`, fails as if it had thrown. If two loads in a
+   * row throw, one more call tries, and the others that waited for both fail with LOAD_FAILED, or with the original
+   * error in the failing client. The calls of one client that stop waiting together share one `load` and its
+   * `load_timeout_ms`, so they time out together. If that `load` throws, and is the first of their loads to fail,
+   * another of those calls takes over. If the loading process dies, a waiting call takes over when the session expires,
+   * or after `load_timeout_ms` if that is earlier. A call that is aborted or times out fails alone, and its `load` is
+   * aborted unless other calls of the client share it.
+   *
+   * If the value cannot be stored (NO_SPACE, KEY_LIMIT, TOO_BIG, or INVALID for its depth or a text, date or key in
+   * it), the call returns it and calls `onError`. Each waiting client then runs its own `load`, as after a result of
+   * undefined. If the cluster is unavailable before `load`, the call fails like a `get()`. If it is unavailable after
+   * `load`, the call returns the value and calls `onError`.
    * @throws ConcordError DEADLINE if `load` exceeds `load_timeout_ms`; LOAD_FAILED if the call has waited for two loads
    * that threw
    */
@@ -168,14 +224,17 @@ export interface Cache<T = unknown> {
   set(key: string, value: T, options?: SetOptions): Promise<WriteResult>;
   /**
    * Compare-and-swap: sets the key only if its current value is `expected`. Pass undefined to require that the key does
-   * not exist. Values are compared in encoded form, so the order of an object's properties matters.
+   * not exist. Values are compared in encoded form, so the order of an object's properties matters. The call sends both
+   * values, so use `ifVersion` if they exceed 1 MB together.
    * @throws ConcordError CONFLICT if the key has a different value
    */
   cas(key: string, expected: T | undefined, value: T, options?: Omit<WriteOptions, 'ifVersion'>): Promise<WriteResult>;
   /**
    * Atomically replaces the value with the result of `change`, and returns that result. `change` receives undefined if
    * the key does not exist. It must be synchronous and free of side effects, because it runs again after a conflict
-   * with another writer. The key keeps its expiry unless `expire_ms` is set.
+   * with another writer. The key keeps its expiry unless `expire_ms` is set. Conflicts are retried until the timeout.
+   * One client's concurrent updates of a key run in call order, and can share one write and version. An exception,
+   * timeout or abort fails only its own call.
    */
   update<V extends T = T>(
     key: string,
@@ -183,8 +242,12 @@ export interface Cache<T = unknown> {
     options?: Omit<WriteOptions, 'ifVersion'>,
   ): Promise<V>;
   /**
-   * Atomically adds `by` (default: 1) to the key's integer value, and returns the new value. `by` is an integer, and can
-   * be negative. A key that does not exist counts as 0. An existing key keeps its expiry.
+   * Atomically adds `by` (default: 1) to the key's integer value, and returns the new value. `by` is an integer, and
+   * can be negative. A key that does not exist counts as 0. An existing key keeps its expiry.
+   *
+   * One key's increments of one event loop iteration are sent as one write, and share one version. A call is sent
+   * separately if it has `timeout_ms`, `signal`, `node`, `fence`, `onReceipt` or `trace`, or if `by` exceeds
+   * ±1,048,576. A change of sign starts a new batch.
    * @throws ConcordError INVALID if the key's value is not an integer, or if the result would exceed ±(2^53 - 1)
    */
   increment(key: string, by?: number, options?: IncrementOptions): Promise<number>;

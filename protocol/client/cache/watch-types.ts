@@ -45,6 +45,11 @@ export type KeyEvent<T = unknown> = KeySetEvent<T> | KeyRemovedEvent;
 /**
  * A watch of a key or a prefix, for use with `for await`. It yields the current values, and then the changes. Rapid
  * changes of one key can be coalesced, but the last event of a key always has its latest state.
+ *
+ * When a watch has buffered 1,000 events or 1 MiB, it stops receiving until the buffer is empty. If it is more than
+ * 10,000 changes behind in one shard (16 for a single key), or was interrupted for longer than its session, it lists
+ * the keys again. It then yields only the differences, and reports a missing key as `deleted`, even if that key has
+ * expired.
  */
 export interface KeyWatch<T = unknown> extends AsyncIterableIterator<KeyEvent<T>>, AsyncDisposable {
   /**
@@ -67,7 +72,15 @@ export interface RegisterOptions extends CallOptions, LongRunningOptions {
   readonly ifVersion?: number;
 }
 
-/** An ephemeral key that this client keeps alive, returned by `cache.register()`. `await using` closes it. */
+/**
+ * An ephemeral key that this client keeps alive, returned by `cache.register()`. `await using` closes it.
+ *
+ * After `register()`, a registration never overwrites another call's write. After a loss of its session, the client
+ * retries, at most 5 s apart, until the key is free. If another client deletes the key, or takes it over and then
+ * closes, the registration reports CONFLICT to `onError`. If the user loses the write permission, the registration
+ * reports FORBIDDEN, and sets the key when the permission is back. A revocation that ends before the client notices it
+ * counts as a deletion.
+ */
 export interface KeyRegistration<T = unknown> extends AsyncDisposable {
   /** The registered key. */
   readonly key: string;

@@ -3,7 +3,29 @@ import type { Readable } from 'node:stream';
 import type { RecentFile } from '../../schema/node-state.js';
 import type { CallOptions } from '../session/types.js';
 
-/** The content to upload: bytes, a stream or async iterable of bytes or strings (stored as UTF-8), or a local file. */
+/**
+ * The content to upload: bytes, a stream or async iterable of bytes or strings (stored as UTF-8), or a local file.
+ *
+ * An upload fails with INVALID if its stream:
+ * - was already consumed, or was read by an earlier upload, even a failed one;
+ * - is in use by another reader or upload, or is a locked web stream;
+ * - was destroyed or cancelled, as an HTTP request whose sender has disconnected;
+ * - is an HTTP request whose body Node.js has discarded, because the response was sent before the call;
+ * - is the output of a child process that exited before the call, which Node.js discards too;
+ * - is the `readableWebStream()` of a `FileHandle` that closes before the upload has read it.
+ *
+ * A stream that has failed causes its own error instead. If the application has read the beginning of a stream, the
+ * rest must not be empty. An empty HTTP request stores an empty file, even after a body parser, and the application can
+ * still respond to a request whose upload has failed. A string that ends inside a surrogate pair fails the upload, so
+ * split bytes instead of text.
+ *
+ * A source above the maximum size fails with TOO_BIG before it is read, if it is a Buffer, a local file, a file's read
+ * stream, or an HTTP message with `Content-Length`. Any other stream fails when it reaches that size.
+ *
+ * A local file stays open during its upload, so it can be renamed or deleted once `onProgress` is called. If uploads
+ * use 75 % of the process's file descriptors, or none is left, further files are reopened for each chunk and must stay
+ * in place.
+ */
 export type FileSource =
   | Uint8Array
   | AsyncIterable<Uint8Array | string>
@@ -23,7 +45,12 @@ export interface FileProgress {
 /**
  * Options of uploads and downloads. Here `timeout_ms` limits the time without progress, not the whole transfer or its
  * wait for other transfers of the client. A node that responds to pings gets at least one minute for a chunk of a file
- * above 64 KiB. `node` selects the node that an upload tries first, and the only node that a download reads from.
+ * above 64 KiB, or for an append. `node` selects the node that an upload tries first, and the only node that a download
+ * reads from.
+ *
+ * Without `node`, a download uses all nodes that respond quickly. The client adapts its bytes in flight to the network
+ * link. One transfer buffers up to 8 MiB. In addition to the shared buffers, each slow source stream or running
+ * download holds up to 512 KiB.
  */
 export interface TransferOptions extends CallOptions {
   /** Called after each transferred chunk of up to 512 KiB. Default: none. */
@@ -69,7 +96,13 @@ export interface StoredFile extends RecentFile {
   readonly sha256: string;
 }
 
-/** A file version with its dates, as `files.list()` and `files.revert()` return it. */
+/**
+ * A file version with its dates, as `files.list()` and `files.revert()` return it.
+ *
+ * A path's `modified_at` never decreases, even across a purge or if the nodes' clocks are set back. Until the clocks
+ * have caught up, it is ahead of them, and so is `expires_at`, although the file expires on time. If a file with such a
+ * date is purged or expires, some other new paths get that date too.
+ */
 export interface FileState extends StoredFile {
   /** The age of this version in milliseconds, by the nodes' clocks, including time while the cluster was stopped. */
   readonly age_ms: number;
@@ -113,7 +146,7 @@ export interface FileStream extends Readable {
 /**
  * The cluster's file storage, which is replicated to every node. A file has a path such as `docs/notes.txt` and up to 4
  * GiB of content. Directories need not be created. A read that overlaps a write returns either the complete old version
- * or the complete new one.
+ * or the complete new one. A file of up to 64 KiB takes one round trip to read, and two to put or append.
  */
 export interface Files {
   /**
@@ -124,7 +157,8 @@ export interface Files {
   put(path: string, source: FileSource, options?: PutOptions): Promise<StoredFile>;
   /**
    * Appends to a file, and creates the file if it does not exist. Concurrent appends are applied one after another, and
-   * are never interleaved.
+   * are never interleaved. The call sends only the new bytes. If `put()` wrote more than 512 KiB, the first append
+   * reads the file once to compute its SHA-256.
    * @throws ConcordError BAD_PATH, TOO_BIG, INVALID if the source stream was already consumed, or LOCAL_FILE if a local
    * source file is unreadable or changes
    */
@@ -179,10 +213,10 @@ export interface Files {
     },
   ): Promise<number>;
   /**
-   * Renames a file, replacing any file at the destination. Resolves with the new version number. Only the file's earlier
-   * versions stay at the old path.
+   * Renames a file, replacing any file at the destination. Resolves with the new version number. Only the file's
+   * earlier versions stay at the old path.
    * @throws ConcordError NO_SUCH_FILE, CONFLICT if `ifVersion` does not match, or INVALID if the file expires, the
-   * destination is permanent, and `expire_ms` is not set
+   * destination has permanent versions (even those of a removed file), and `expire_ms` is not set
    */
   move(
     from: string,

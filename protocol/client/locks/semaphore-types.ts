@@ -11,7 +11,8 @@ export interface Permits extends Hold {
 /** A handle for a counting semaphore, returned by `cluster.semaphore()`. */
 export interface Semaphore {
   /**
-   * Acquires a number of permits atomically. The default for `permits` is 1. Requests are granted in arrival order.
+   * Acquires a number of permits atomically. The default for `permits` is 1. Requests are granted in arrival order. If
+   * callers pass different limits, as during a deploy, each request waits until it fits its own.
    * @throws ConcordError WOULD_BLOCK, LOCK_TIMEOUT or LOCK_LOST; NO_SUCH_SEMAPHORE without `limit` or a stored limit;
    * INVALID if `permits` exceeds either limit
    */

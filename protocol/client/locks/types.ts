@@ -21,7 +21,8 @@ export interface AcquireOptions extends CallOptions, LongRunningOptions {
   readonly hold_ms?: number;
   /**
    * The minimum hold time, in milliseconds. The lock stays unavailable for this long after its grant, even if it is
-   * released or its session ends earlier. Default: 0.
+   * released or its session ends earlier. It follows the wall clock, so it also elapses while the cluster is down.
+   * Default: 0.
    */
   readonly min_hold_ms?: number;
   /**
@@ -60,7 +61,13 @@ export interface Hold extends AsyncDisposable {
   release(options?: CallOptions): Promise<void>;
 }
 
-/** An acquired lock. Each acquisition returns a separate handle, which must be released. */
+/**
+ * An acquired lock. Each acquisition returns a separate handle, which must be released.
+ *
+ * Once the lock is lost, calls on the handle fail with LOCK_LOST. If the client has reported the loss but the session
+ * turns out to have survived, the client releases the lock when the function of `withLock()` or `election.run()` has
+ * ended. It releases any other handle after its lock delay, or at its `release()`.
+ */
 export interface Lock extends Hold {
   /**
    * The mode in which the owner holds the lock: `s` (shared), `u` (update) or `x` (exclusive). It is the same for all
@@ -69,7 +76,7 @@ export interface Lock extends Hold {
   readonly mode: LockMode;
   /**
    * The fencing token. It is higher than the token of every earlier holder that conflicts with this one. It changes
-   * when `convert()` changes the mode to or from `x`.
+   * when `convert()` changes the mode to or from `x`. Holders that share a lock have the same token.
    */
   readonly token: number;
   /** The lock name and fencing token as `name:token`, for the `fence` option of other calls. */
@@ -96,15 +103,16 @@ export interface Lock extends Hold {
 
 /**
  * A lock owner, from `cluster.lockContext()` or `lock.context`. It can acquire its locks again (reentrancy) and convert
- * them. It conflicts with all other owners, including those in the same process.
+ * them. It conflicts with all other owners, including those in the same process. A nested call in a stronger mode
+ * converts the lock until its last release, and changes `lock.fence`.
  */
 export interface LockContext {
   /** The owner's id, which is unique within this client. */
   readonly owner: number;
   /**
    * Acquires up to 64 locks atomically: all of them or none. Each item of `locks` is a name or a `[name, mode]` pair.
-   * In a deadlock, the request of the youngest owner fails with DEADLOCK. An owner that retries after that keeps its
-   * age, so that it does not starve.
+   * In a deadlock, the request of the youngest owner, the last to have begun acquiring locks, fails with DEADLOCK. An
+   * owner that retries after that keeps its age, so that it does not starve.
    * @throws ConcordError WOULD_BLOCK, LOCK_TIMEOUT, DEADLOCK or LOCK_LOST
    */
   acquire(locks: string | LockList, options?: AcquireOptions): Promise<Lock[]>;
@@ -116,7 +124,8 @@ export interface LockContext {
 export interface NamedLock {
   /**
    * Acquires the lock, waiting up to `wait_ms` for other holders. Without `context`, each call is a separate owner, so
-   * two calls in one process exclude each other.
+   * two calls in one process exclude each other. Waiting requests are granted in order, with conversions first. A
+   * request that is cancelled or times out never leaves the lock held.
    * @throws ConcordError WOULD_BLOCK, LOCK_TIMEOUT, DEADLOCK or LOCK_LOST
    */
   acquire(

@@ -5,7 +5,10 @@ import type { MessageState } from '../../schema/services/queues/queue-model.js';
 import type { CallOptions, LongRunningOptions } from '../session/types.js';
 import type { Diagnosis } from './diagnosis/diagnosis-types.js';
 
-/** Selects a job of a queue: by its id, by an object that has its id, by its `jobKey` or by its `unique` key. */
+/**
+ * Selects a job of a queue: by its id, by an object that has its id, by its `jobKey` or by its `unique` key. A call
+ * with a key needs one more round trip, and loses its order among calls that are not awaited.
+ */
 export type JobReference =
   | number
   | {
@@ -50,7 +53,16 @@ export interface ListingOptions extends CallOptions {
   readonly priority?: number;
 }
 
-/** The last error of a job that is dead or is being retried. */
+/**
+ * The last error of a job that is dead or is being retried.
+ *
+ * `reason` and `stack` include the `cause` chain and the first errors of an `AggregateError`. A long text is truncated,
+ * and never makes `nack()` or `reject()` fail. If a thrown or nacked value has no stack trace and is too long for
+ * `reason`, `stack` holds its text. `reject()` stores no `stack`. A thrown value without a `message` is stored with its
+ * fields, as in `{ status: 502, headers: [Object] }`. Nested objects, except the items of a thrown array, are omitted,
+ * because they can contain credentials. So is the text of a field with a name such as `password` or `token`. Beyond a
+ * shard's limits `reasons_max` and `stacks_max`, a `reason` or `stack` can be `''`.
+ */
 export interface JobError {
   /** The message of the error, or the reason passed to `reject()`, up to 255 characters. */
   readonly reason: string;
@@ -60,7 +72,14 @@ export interface JobError {
   readonly failed_at: Date | null;
 }
 
-/** The fields that a job has in every state. */
+/**
+ * The fields that a job has in every state.
+ *
+ * Its times come from the cluster's clocks. They are recorded if the job has a name, key or retention option, or its
+ * queue has `keep_ms`, `keep_completed`, `keep_completed_ms` or `keep_dead_ms`, but not beyond a shard's limit
+ * `job_time_rows_max`. With any settings, a job in flight has `running_ms` and `started_at` once its handler has
+ * started. A job with `expire_ms` needs one of the `job_time_rows_max` rows for that.
+ */
 export interface JobFields {
   /** The job id. */
   readonly id: number;
@@ -74,7 +93,10 @@ export interface JobFields {
   readonly group: string | null;
   /** The number of times that the job has been delivered. */
   readonly deliveries: number;
-  /** The number of failed attempts since the job was produced, or since it last left the dead-letter queue. */
+  /**
+   * The number of failed attempts since the job was produced, or since it last left the dead-letter queue. `reject()`
+   * does not count.
+   */
   readonly failures: number;
   /** The job's last error. Null if the job has not failed, has completed, or its error is not stored. */
   readonly error: JobError | null;
@@ -82,12 +104,13 @@ export interface JobFields {
   readonly progress: unknown;
   /**
    * The time until a delayed job becomes ready, or until the visibility timeout of a job in flight expires, in
-   * milliseconds. 0 in other states.
+   * milliseconds. 0 in other states. In `work()`, the visibility timeout is 12 hours, and the worker renews it.
    */
   readonly until_ms: number;
   /**
    * How long the current attempt of a job in flight has been running, in milliseconds. Null in other states, and while
-   * the job waits in its worker's prefetch buffer.
+   * the job waits in its worker's prefetch buffer. It includes cluster downtime. A heartbeat or extension does not
+   * restart it, unless the extension regains the job after its visibility timeout.
    */
   readonly running_ms: number | null;
   /** When the job was produced. Null unless the job has a name or a key, or it or its queue had retention then. */
@@ -164,22 +187,28 @@ export interface JobAdmin<Job = unknown, Result = unknown> {
    */
   why(job?: JobReference, options?: CallOptions): Promise<Diagnosis>;
   /**
-   * Moves one job from the dead-letter queue back to the queue, and resets its failure count. Resolves with its new
-   * state: `ready`, `blocked` if it must wait for other jobs, or `dead` for a parent with a child that cannot run.
-   * With `completed: true`, it also runs a retained completed job again.
+   * Moves one job from the dead-letter queue back to the queue with its options, and resets its failure count and
+   * backoff. Resolves with its new state: `ready`, `blocked` if it must wait for other jobs, or `dead` for a parent
+   * with a child that cannot run. With `completed: true`, it also runs a retained completed job again.
    * @throws ConcordError WRONG_STATE if the job is not dead, NOT_FOUND or QUEUE_FULL
    */
   retry(job: JobReference, options?: JobChangeOptions): Promise<MessageState>;
   /**
    * Retries all dead jobs of the flow that contains `job`, atomically. A job that is in no flow counts as a flow of one
    * job. Resolves with the number of jobs that were retried.
+   *
+   * If the parent was already dead when a child that it needs was removed, the other dead jobs are retried before the
+   * call fails, and the error is not `definite`. If a parent is retried separately, it waits for the child that failed
+   * it, unless that child was retried since, and dies again if another child cannot run. A retried child with
+   * `onDead: 'ignore'` is awaited again only if its parent is still waiting.
    * @throws ConcordError WRONG_STATE if the flow cannot succeed because a child that it needs was removed, NOT_FOUND if
    * `job` has completed or is gone, or QUEUE_FULL
    */
   retryFlow(job: JobReference, options?: CallOptions): Promise<number>;
   /**
    * Removes all unfinished and dead jobs of the flow that contains `job`, atomically, and aborts their handlers. A job
-   * that is in no flow counts as a flow of one job. Resolves with the number of jobs that were removed.
+   * that is in no flow counts as a flow of one job. Resolves with the number of jobs that were removed. A retained
+   * completed child keeps its key.
    * @throws ConcordError NOT_FOUND if `job` has completed or is gone
    */
   cancelFlow(job: JobReference, options?: CallOptions): Promise<number>;
@@ -189,7 +218,8 @@ export interface JobAdmin<Job = unknown, Result = unknown> {
    */
   promote(job: JobReference, options?: CallOptions): Promise<void>;
   /**
-   * Replaces the remaining delay of a delayed job. The job's `expire_ms` counts from the end of the new delay.
+   * Replaces the remaining delay of a delayed job, a pending retry, or a recurring job's next copy. The job's
+   * `expire_ms` counts from the end of the new delay.
    * @throws ConcordError WRONG_STATE if the job is not delayed or its message group is throttled for longer than the
    * new delay, or NOT_FOUND
    */
@@ -197,6 +227,12 @@ export interface JobAdmin<Job = unknown, Result = unknown> {
   /**
    * Removes a job in any state, and frees its deduplication id. If a handler is processing the job, its `task.signal`
    * is aborted. Resolves with the state that the job had.
+   *
+   * A running job no longer counts towards the queue's `concurrency`. Its signal is aborted with NOT_FOUND: immediately
+   * once any of the worker's handlers has run for 0.2 s, and within about 2 s if the leader cannot notify the worker.
+   * The next job of its message group or unique key stays blocked until the handler ends or acknowledges, the delivery
+   * times out, or the session ends. `extend()` fails with NOT_FOUND, and limits that wait to 30 s more. The limit
+   * `group_holds_max` bounds the number of such waits in a shard.
    * @throws ConcordError NOT_FOUND if the job has completed or is no longer in the queue
    */
   cancel(job: JobReference, options?: CallOptions & Partial<Record<'completed', false>>): Promise<MessageState>;

@@ -3,6 +3,10 @@
 /**
  * How often and when a failed job is retried. The fields are both queue settings and job options. A job uses the
  * queue's setting for each field that its own options omit.
+ *
+ * A changed setting applies to existing jobs from their next failure. Backoff applies if the handler throws, exceeds
+ * `limit_ms` or calls `nack()`. If the worker does not respond, the job has already waited, so it skips the backoff: an
+ * expired visibility timeout counts a failure and retries immediately, and a crash adds up to 1 s.
  */
 export interface RetryPolicy {
   /**

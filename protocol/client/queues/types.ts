@@ -51,7 +51,11 @@ export interface JobOptions extends Partial<RetryPolicy> {
   readonly delay_ms?: number;
   /** The message's priority, from 0 to 9. Higher priorities are delivered first. Default: 4. */
   readonly priority?: number;
-  /** Removes the message if it is still undelivered this many milliseconds after its delay. Default: Infinity. */
+  /**
+   * Removes the job if it has not started this many milliseconds after its delay, even if it was blocked or a worker
+   * returned it unstarted. A started job never expires. An expired job in a message group stays `blocked` until its
+   * turn, so `awaitResult()` and a parent learn of the expiry only then. Default: Infinity.
+   */
   readonly expire_ms?: number;
   /**
    * The message group. Jobs of one message group run one at a time, in the order in which they were produced: the next
@@ -66,13 +70,15 @@ export interface JobOptions extends Partial<RetryPolicy> {
   readonly partition?: string;
   /**
    * A key of up to 255 characters that the job holds until it completes, is dead, expires or is removed. Another job
-   * with this key in the same queue and message group is a duplicate. Cannot be combined with `dedup`. Default: none.
+   * with this key in the same queue and message group is a duplicate. Cannot be combined with `dedup` or `every_ms`, or
+   * used in a flow. Default: none.
    */
   readonly unique?: string;
   /**
    * What happens if the `unique` key is held. `ignore`: nothing is added. `replace`: the job replaces the waiting job,
    * and is due when that job was due. `debounce`: the job replaces the waiting job, and is due after its own
-   * `delay_ms`. A job in flight is never replaced: the new job runs after it. Default: `ignore`.
+   * `delay_ms`. A job in flight is never replaced: the new job runs after it. `debounce` requires `delay_ms`, so it
+   * cannot be combined with `group`. Default: `ignore`.
    */
   readonly onDuplicate?: 'ignore' | 'replace' | 'debounce';
   /**
@@ -102,8 +108,10 @@ export interface ProduceManyOptions<Job = unknown> extends Omit<ProduceOptions, 
 /** Options of `queue.produce()`. */
 export interface ProduceOptions extends JobOptions, CallOptions {
   /**
-   * Makes the message recur at this interval, in milliseconds, until `queue.cancel()` removes it by its id. Default: 0
-   * (does not recur).
+   * Makes the message recur at this interval, in milliseconds, until `queue.cancel()` removes it by its id. The first
+   * copy is added after `delay_ms`, or else after one interval. With `dedup`, a repeated call returns the same
+   * recurring message, or replaces it if the body, interval, priority or expiry differs. Can be combined only with
+   * `delay_ms`, `priority`, `expire_ms` and `dedup`. Default: 0 (does not recur).
    */
   readonly every_ms?: number;
 }
@@ -156,7 +164,10 @@ export interface NackResult {
 
 /** Options of `message.ack()`. */
 export interface AckOptions<Result = unknown> extends CallOptions {
-  /** Messages to produce atomically with the acknowledgement. Default: none. */
+  /**
+   * Messages to produce atomically with the acknowledgement. The acknowledged job's `unique` key is freed first.
+   * Default: none.
+   */
   readonly produce?: readonly FollowUpMessage[];
   /**
    * The job's result, of up to 16 MiB. It is stored if the job is retained or is a child in a flow, or if the queue has
@@ -181,7 +192,8 @@ export interface NackOptions extends CallOptions {
 /**
  * A message that was delivered to this client. It is withheld from other consumers until its visibility timeout expires
  * (30 s, unless the queue or `consume()` sets another) or the session ends. If it has not been acknowledged by then, it
- * is redelivered.
+ * is redelivered. If a call of one of its methods is not awaited, a failure becomes one process warning per message
+ * (none for a plain `ack()`), and never an unhandled rejection.
  */
 export interface Message<Job = unknown, Result = unknown> extends DeliveredJob, JobRecorder {
   /** The message id, as returned when the message was produced. */
@@ -236,7 +248,9 @@ export interface Message<Job = unknown, Result = unknown> extends DeliveredJob, 
   reject(reason?: string | Error, options?: CallOptions): Promise<void>;
   /**
    * Returns the job's children with their results, in the order in which `cluster.flow()` declared them. The array is
-   * empty if the job has no children.
+   * empty if the job has no children. Once the parent has stopped waiting, every retry reads the same states and
+   * results. A child has no result if it was dequeued, consumed with `--auto-ack`, or acknowledged by `ack()` without
+   * `result`.
    * @throws ConcordError NOT_FOUND if the job has completed or was removed
    */
   children<Result = unknown>(options?: CallOptions): Promise<ChildJob<Result>[]>;
@@ -246,12 +260,17 @@ export interface Message<Job = unknown, Result = unknown> extends DeliveredJob, 
  * The message that a `queue.work()` handler is processing. It stays with the worker for as long as the handler runs, or
  * until the worker's `limit_ms` expires. `extend()` postpones that limit, by default to `limit_ms` from now, and never
  * shortens it.
+ *
+ * That also holds after `cluster.close()`, and after a shutdown without `drain_ms`, so the next job of its message
+ * group stays blocked too. After `cluster.close()`, the handler can still call `ack()`, `nack()` and `reject()`, and
+ * the job's last command can keep the process alive for up to 3 s.
  */
 export interface Task<Job = unknown, Result = unknown> extends Message<Job, Result>, DurableSteps {
   /**
    * Adds children to the job, and frees the worker until they have ended, like a sleep. The handler then starts again
-   * from its beginning, and this call resolves with those children and their results. The children are added only
-   * once. If they cannot be added, or the call is inside a step, the attempt fails.
+   * from its beginning, and this call resolves with those children and their results. The children are added only once,
+   * and a parallel sleep begins after they have ended. If they cannot be added, or the call is inside a step, the
+   * attempt fails.
    * @throws ConcordError INVALID if the name was already used, or `children` is not an array
    */
   runChildren<Result = unknown>(name: string, children: readonly FlowChild[]): Promise<ChildJob<Result>[]>;
@@ -310,13 +329,15 @@ export interface WorkFailure<Job = unknown> {
   readonly completed?: true;
 }
 
-/** Options of `queue.work()`. */
+/** Options of `queue.work()`. An exception in `onFailure` or `onProgress` becomes a process warning. */
 export interface WorkOptions<Job = unknown> {
   /** The maximum number of handlers that this worker runs concurrently, from 1 to 1,000. Default: 1. */
   readonly concurrency?: number;
   /**
    * How many jobs the worker fetches ahead of its running handlers, from 0 to 1,000. Prefetching raises the throughput
-   * of short jobs, but other workers cannot take a prefetched job for up to 20 s. Default: 0.
+   * of short jobs, but other workers cannot take a prefetched job for up to 20 s. A prefetched job counts as a delivery
+   * and towards the queue's limits, but `limit_ms` starts only with its handler. It is requeued without a failure after
+   * those 20 s, or if its worker pauses, closes or crashes. Default: 0.
    */
   readonly prefetch?: number;
   /**
@@ -326,7 +347,10 @@ export interface WorkOptions<Job = unknown> {
   readonly signal?: AbortSignal;
   /**
    * If true, SIGTERM and SIGINT start a graceful shutdown of the worker. If false, the application must stop the worker
-   * with its `close()`, `signal` or `cluster.close()`. Default: true.
+   * with its `close()`, `signal` or `cluster.close()`. With true, the library terminates the process with the same
+   * signal 5 s after its last worker has finished. A listener that the application added with `on()` prevents that, and
+   * one added with `once()` postpones it by 25 s. A repeated signal within 0.2 s is ignored, because npm sends two for
+   * one Ctrl-C. A worker thread receives no signals, so true causes one warning per thread. Default: true.
    */
   readonly signals?: boolean;
   /**
@@ -336,8 +360,9 @@ export interface WorkOptions<Job = unknown> {
   readonly limit_ms?: number;
   /**
    * How long running handlers can continue after a graceful shutdown has started, in milliseconds. Their messages are
-   * then requeued without counting a failure, even if the handlers still run. Default: the worker aborts their signals
-   * and ends after 25 s, but each handler keeps its job until it ends.
+   * then requeued without counting a failure, even if the handlers still run. The worker waits up to `timeout_ms` for
+   * the cluster to confirm that. Default: the worker aborts their signals and ends after 25 s, but each handler keeps
+   * its job until it ends.
    */
   readonly drain_ms?: number;
   /** Called with the worker's counters after each attempt has ended. Default: none. */
@@ -380,6 +405,12 @@ export interface WorkerCloseOptions {
 /**
  * Controls a worker. It is returned by `queue.work()`, and is also a promise that resolves with the worker's counters
  * once the worker has shut down. An async function that returns the handle therefore waits for the shutdown.
+ *
+ * It rejects after an invalid option or a permanent error. Until the worker is ready, the application must catch that
+ * error on either the handle or `ready`. Later, the error also goes to `onFailure`. A handler can await its own
+ * worker's `pause()` or `close()`, but only through a chain of native `await`s. With a callback, a promise that is
+ * awaited twice, or a compiler target of ES2016 or older, the call would wait for its own handler until `resume()` or
+ * `drain_ms`.
  */
 export interface WorkerHandle extends Promise<WorkProgress> {
   /**
@@ -398,8 +429,9 @@ export interface WorkerHandle extends Promise<WorkProgress> {
   concurrency: number;
   /**
    * Stops this worker from starting handlers, and returns its prefetched jobs to the queue without a failure. Other
-   * workers continue. Resolves when the running handlers have finished, or when `resume()` is called. If a handler
-   * awaits the call, the call does not wait for that handler.
+   * workers continue. Resolves when the running handlers have finished or timed out and the cluster has confirmed their
+   * outcomes, or when `resume()` is called. It waits up to the client's `timeout_ms` for that confirmation. If a
+   * handler awaits the call, the call does not wait for that handler.
    */
   pause(): Promise<void>;
   /** Lets a paused worker take jobs again. It does nothing if the worker is not paused, or is closing or closed. */
@@ -451,7 +483,13 @@ export interface QueueSummary extends QueueCounts {
   readonly paused: boolean;
 }
 
-/** The settings of a queue. They are stored in the cluster and apply to all clients. */
+/**
+ * The settings of a queue. They are stored in the cluster and apply to all clients.
+ *
+ * Lowering `max_messages` or `max_bytes` removes no job. In a full queue, a running job can still change its body,
+ * become a dead letter, or be acknowledged with a follow-up job that takes its place. A BullMQ scheduler keeps running
+ * until its queue is at twice the limit, including dead letters.
+ */
 export interface QueueSettings extends RetryPolicy {
   /** The maximum number of messages in flight, over all workers. Default: 0 (no limit). */
   readonly concurrency: number;
@@ -485,7 +523,9 @@ export interface QueueSettings extends RetryPolicy {
    */
   readonly quarantine: boolean;
   /**
-   * The rate limit: maximum deliveries in any `rate_period_ms` over all workers, up to 100,000. Default: 0 (no limit).
+   * The rate limit: maximum deliveries in any `rate_period_ms` over all workers, up to 100,000. A new limit applies
+   * immediately, and inherits the count, which also survives a cluster restart. The count starts again if the limit is
+   * set to 0, or `rate_period_ms` changes from or to 1,000. Default: 0 (no limit).
    */
   readonly rate: number;
   /**
@@ -586,7 +626,7 @@ export interface PeekedMessages<Job = unknown> extends Array<QueuedMessage<Job>>
 
 /** What `queue.delete()` has deleted. */
 export interface QueueDeletion {
-  /** The number of jobs that were deleted, in all states. */
+  /** The number of jobs that were deleted, not counting completed jobs. */
   readonly jobs: number;
   /** The number of schedules that were deleted. */
   readonly schedules: number;
@@ -601,9 +641,10 @@ export interface QueueAdmin<Job = unknown, Result = unknown> extends JobAdmin<Jo
   /** Returns messages of the dead-letter queue, each with the reason and stack trace of its last failure. */
   dead(options?: Omit<PeekOptions, 'state'>): Promise<DeadLetter<Job>[]>;
   /**
-   * Moves messages from the dead-letter queue back to the queue, and resets their failure counts. A message that fails
-   * again during the call is not moved again. Resolves with the number of messages moved.
-   * @throws ConcordError QUEUE_FULL
+   * Moves messages from the dead-letter queue back to the queue with their options, and resets their failure counts and
+   * backoff. A message that fails again during the call is not moved again. Resolves with the number of messages moved.
+   * The call needs space only among the unfinished jobs.
+   * @throws ConcordError QUEUE_FULL if it fills the queue; `details.count` is the number of messages that it has moved
    */
   redrive(
     options?: CallOptions & {
@@ -611,7 +652,11 @@ export interface QueueAdmin<Job = unknown, Result = unknown> extends JobAdmin<Jo
       readonly n?: number;
     },
   ): Promise<number>;
-  /** Removes messages in bulk and frees their deduplication ids. Resolves with the number of messages removed. */
+  /**
+   * Removes messages in bulk and frees their deduplication ids. Resolves with the number of messages removed. It acts
+   * like `cancel()` on the jobs that existed when it began. If a message group's next job becomes ready as a result,
+   * that job stays.
+   */
   purge(
     options?: CallOptions & {
       /**
@@ -646,7 +691,14 @@ export interface QueueAdmin<Job = unknown, Result = unknown> extends JobAdmin<Jo
   resume(options?: MessageGroupOptions): Promise<void>;
   /** Returns for how long a timed pause or the rate limit stops the queue, or one message group, from delivering. */
   throttling(options?: MessageGroupOptions): Promise<Throttling>;
-  /** Returns how many jobs of one partition are ready and in flight, and which limit holds the partition back. */
+  /**
+   * Returns how many jobs of one partition are ready and in flight, and which limit holds the partition back.
+   *
+   * The attribute `partition_limit` of a job also names that limit. A partition that becomes deliverable takes the last
+   * turn. A job stops counting towards `partition_concurrency` when it is cancelled or its visibility timeout expires,
+   * even if its handler still runs. Unique keys, deduplication ids and message groups span partitions. A child does not
+   * inherit its parent's partition.
+   */
   partition(name: string, options?: CallOptions): Promise<PartitionStatus>;
   /**
    * Changes the settings in `change`, such as `{ concurrency: 3 }`, and resolves with all settings of the queue.
@@ -655,16 +707,29 @@ export interface QueueAdmin<Job = unknown, Result = unknown> extends JobAdmin<Jo
   settings(change?: Partial<QueueSettings>, options?: CallOptions): Promise<QueueSettings>;
 }
 
-/** Options of `queue.schedule()`. Exactly one of `cron` and `every_ms` is required. */
+/**
+ * Options of `queue.schedule()`. Exactly one of `cron` and `every_ms` is required.
+ *
+ * If the nodes' clocks jump back to at most 1 minute before a cron schedule's last run, no run is repeated. Up to 3
+ * hours before it, the runs of that period are repeated, but a single run, such as a nightly job's, is not. After a
+ * larger jump, the schedule follows the new time.
+ */
 export interface ScheduleOptions extends CallOptions {
   /**
    * A cron expression, such as `0 3 * * *` (every day at 03:00), `@daily`, or `30 0 3 * * *` with a leading seconds
    * field. Default: none.
    */
   readonly cron?: string;
-  /** The time zone of `cron`: an IANA name such as `Europe/Berlin`, or an offset such as `+02:00`. Default: UTC. */
+  /**
+   * The time zone of `cron`: an IANA name such as `Europe/Berlin`, or an offset such as `+02:00`. The ambiguous
+   * abbreviations ACT, ART, AST, BST, CST, ECT, EST, IST, MST, NST and SST are rejected: Node.js reads BST as
+   * Bangladesh time. Default: UTC.
+   */
   readonly timezone?: string;
-  /** The interval between runs, in milliseconds. Default: none. */
+  /**
+   * The interval between runs, in milliseconds. Below 1,000, one job replaces all overdue runs, however short the delay
+   * was. Default: none.
+   */
   readonly every_ms?: number;
   /**
    * What happens to runs that are more than a minute overdue, for example after the cluster was down. `once`: one job
@@ -673,15 +738,21 @@ export interface ScheduleOptions extends CallOptions {
   readonly missed?: 'once' | 'skip';
   /**
    * What happens to a run while the schedule's previous job is waiting, running or waiting for a retry. `allow`: the
-   * run adds another job. `skip`: the run adds no job. Default: `allow`.
+   * run adds another job. `skip`: the run adds no job. A cancelled job counts as finished, even if its handler still
+   * runs. An update that keeps `skip` still tracks the previous job. Default: `allow`.
    */
   readonly overlap?: 'allow' | 'skip';
   /**
    * The schedule has no runs before this time: a Date, or milliseconds since 1970. With `every_ms`, the runs are at
-   * this time plus multiples of the interval. Default: none.
+   * this time plus multiples of the interval. Runs since a past time are not made up, except the first run of an
+   * `every_ms` schedule within the last 5 s. Default: none.
    */
   readonly start_at?: Date | number;
-  /** The schedule has no runs after this time: a Date, or milliseconds since 1970. Default: none. */
+  /**
+   * The schedule has no runs after this time: a Date, or milliseconds since 1970. A missed run can still add its job
+   * later. A past time is valid. An ended schedule counts towards the limit `schedules_max`, and a later `end_at`
+   * resumes it. Default: none.
+   */
   readonly end_at?: Date | number;
   /** The priority of the produced jobs, from 0 to 9. Higher priorities are delivered first. Default: 4. */
   readonly priority?: number;
@@ -725,7 +796,7 @@ export interface Schedule<Job = unknown> extends Omit<ScheduleOptions, keyof Cal
 export interface EventFields {
   /** The job's message id, or 0 for an event of the whole queue. */
   readonly id: number;
-  /** The age of the event, in milliseconds. */
+  /** The age of the event, in milliseconds. It excludes the time in the buffer of an iterator. */
   readonly ago_ms: number;
   /** Store it, and pass it as the option `after` to continue after this event. Absent only in `queue.result()`. */
   readonly number?: number;
@@ -735,7 +806,10 @@ export interface EventFields {
   readonly key?: string;
 }
 
-/** An event that a queue records only with the setting `lifecycle_events`, and sends only with the option `lifecycle`. */
+/**
+ * An event that a queue records only with the setting `lifecycle_events`, and sends only with the option `lifecycle`.
+ * Duplicates and timed pauses cause none, and `queue.result()` never returns one.
+ */
 export type LifecycleEvent = EventFields & {
   /** A fixed description of the event, such as `the job was added`. */
   readonly reason: string;
@@ -886,6 +960,10 @@ export interface JobEventIterator<Result = unknown, OtherEvent = never>
 /**
  * A durable job queue, returned by `cluster.queue()`. `Job` is the type of its message bodies, and `Result` is the type
  * of its job results. Both follow the rules of `JSON.stringify`, and can also contain `Date` and `Buffer` values.
+ *
+ * The client batches the calls of one event loop iteration that produce, acknowledge, fail or extend jobs, or report
+ * progress. Batching adds no delay, and each call keeps its own result, timeout, signal and order. A call is sent
+ * separately if it has `fence`, `node` or `trace`, exceeds about 60 kB, or is an ack with `produce`.
  */
 export interface Queue<Job = unknown, Result = unknown> extends QueueAdmin<Job, Result> {
   /**
@@ -899,6 +977,10 @@ export interface Queue<Job = unknown, Result = unknown> extends QueueAdmin<Job, 
    * none within `wait_ms`. Bodies from clients in other languages can contain `BigInt`, `Date` and `Map`. A body that
    * JavaScript cannot represent exactly is returned as a `Buffer` of its MessagePack bytes. Unlike `work()` and
    * `consume()`, it never retries a message: if the caller crashes, the message is lost.
+   *
+   * A call that is cancelled, times out or is closed leaves the message queued. The message is redelivered only if the
+   * caller's process dies, is paused or is disconnected moments after the call. If that may have happened during a
+   * pause, the call fails with the message in `details.message`.
    */
   dequeue(
     options?: CallOptions &
@@ -918,8 +1000,19 @@ export interface Queue<Job = unknown, Result = unknown> extends QueueAdmin<Job, 
   /** Returns the number of ready messages. The read is linearizable. */
   size(options?: CallOptions): Promise<number>;
   /**
-   * Adds a message, with an optional delay, priority, expiry, message group or unique key. Resolves once the
-   * message is durable on a majority of replicas.
+   * Adds a message, with an optional delay, priority, expiry, message group or unique key. Resolves once the message is
+   * durable on a majority of replicas.
+   *
+   * With `unique`, a replacement has a new id, inherits no options, failures, backoff or quarantine, and joins the back
+   * of its priority and message group. If the replaced job was delivered before, as when it waits for a retry,
+   * `replace` uses the new `delay_ms`. The successor of a running job also waits for its own `delay_ms`. If the running
+   * job fails or is released, an unexpired successor replaces it, and `nack()` reports `ready`. A job that is rejected
+   * or has no attempts left still becomes a dead letter. A blocked job that expires frees its key, but is removed only
+   * at its turn or when its key is produced again.
+   *
+   * A full queue accepts ignored duplicates, and replacements that are no larger. A successor needs space for one job.
+   * A `unique` key counts about 110 bytes plus twice its length towards the shard's per-job data. At that limit, only
+   * ignored duplicates succeed. A call that fails with QUEUE_FULL replaces nothing.
    * @throws ConcordError QUEUE_FULL or TOO_BIG
    */
   produce(
@@ -934,8 +1027,10 @@ export interface Queue<Job = unknown, Result = unknown> extends QueueAdmin<Job, 
     },
   ): Promise<ProduceResult>;
   /**
-   * Adds up to 1,000 messages atomically: all of them or none. Resolves with one result per body. A body can have 16
-   * MiB, and the bodies of up to 64 KiB can total just under 1 MB when encoded.
+   * Adds up to 1,000 messages atomically: all of them or none. Resolves with one result per body. The jobs are added in
+   * order, and can duplicate each other. A function for `unique`, `jobKey`, `group` or `partition` can return undefined
+   * for a job that has none. A body can have 16 MiB, and the bodies of up to 64 KiB can total just under 1 MB when
+   * encoded.
    * @throws ConcordError QUEUE_FULL or TOO_BIG
    */
   produceMany(bodies: Iterable<Job>, options?: ProduceManyOptions<Job>): Promise<ProduceResult[]>;
@@ -952,10 +1047,20 @@ export interface Queue<Job = unknown, Result = unknown> extends QueueAdmin<Job, 
   consume(options?: ConsumeOptions): Promise<Message<Job, Result>[]>;
   /**
    * Starts a worker, which calls `handler` for each job. `handler` can also be an object with a handler for each
-   * `jobName`. A job is acknowledged when the handler returns, and is retried
-   * if the handler throws or the process dies. The worker runs until its `close()`, SIGTERM, SIGINT, `signal` or
-   * `cluster.close()` stops it. Returns the worker's handle, which is also a promise that resolves with the worker's
-   * counters once it has shut down.
+   * `jobName`. A job is acknowledged when the handler returns, and is retried if the handler throws or the process
+   * dies. The worker runs until its `close()`, SIGTERM, SIGINT, `signal` or `cluster.close()` stops it. Returns the
+   * worker's handle, which is also a promise that resolves with the worker's counters once it has shut down.
+   *
+   * An idle worker waits in the cluster, and causes neither log entries nor reads. If its process blocks the event
+   * loop, the next jobs can still go to that worker, once. They return to the queue without a failure after at most
+   * 30 s. If a process was suspended until its session expired, `task.signal` is aborted when it resumes, and
+   * `onFailure` is called.
+   *
+   * If a worker crashes with one job in flight, that job counts a failure, unless the worker never received it. If it
+   * had several, each is quarantined. For a minute, such a job goes only to an idle worker: one whose client has no job
+   * of that shard in flight. If all workers are busy, one worker per quarantined job gets no new jobs until it is idle.
+   * While that worker runs the job, its client gets no other job of the shard, for up to a minute. Each further crash
+   * with several jobs in flight makes these times four times as long.
    * @throws ConcordError if fetching messages fails permanently, for example with FORBIDDEN; after any other failure
    * the worker continues
    */
@@ -966,6 +1071,16 @@ export interface Queue<Job = unknown, Result = unknown> extends QueueAdmin<Job, 
   /**
    * Creates or updates a schedule, which produces `body` periodically even while no client is connected. Setting the
    * same schedule again changes nothing, so an application can set its schedules at each start.
+   *
+   * An update keeps the next run if the times are unchanged, and resets omitted options. These cron expressions are
+   * rejected:
+   * - The AWS forms `0 12 * * ? *` and `cron(...)`, whose six fields start with minutes. Use `0 12 * * *`.
+   * - `0 0 12 ? * 2`, because weekday 2 is Monday in Quartz but Tuesday in Spring. Use `0 0 12 ? * MON`.
+   * - A step over `*` as the day, together with a weekday, because Vixie cron then requires both to match. Write
+   *   the weekday as `+1` if both must match, or the day as `1-31/2` if either can.
+   * - `rate(5 minutes)` and `@every 5m`. Use `every_ms`.
+   * - `CRON_TZ=...` and `TZ=...`. Use `timezone`.
+   * - `@reboot`, `H`, `L-3`, and a date that never occurs, as in `0 0 30 2 *`.
    * @throws ConcordError INVALID if `cron` or `timezone` is invalid
    */
   schedule(name: string, body: Job, options: ScheduleOptions): Promise<void>;
@@ -975,7 +1090,8 @@ export interface Queue<Job = unknown, Result = unknown> extends QueueAdmin<Job, 
   unschedule(name: string, options?: CallOptions): Promise<boolean>;
   /**
    * Subscribes to the events of all jobs in the queue. `listener` receives every event from the time that the promise
-   * resolves, also across reconnects. Resolves with a function that removes the listener.
+   * resolves, also across reconnects. Resolves with a function that removes the listener. An exception in `listener`
+   * becomes a process warning.
    * @throws ConcordError INVALID if the queue retains no events; enable that with `settings({ keep_ms })`
    */
   listen(listener: (event: JobEvent<Result>) => void, options?: ListenOptions): Promise<() => void>;
@@ -1026,7 +1142,8 @@ export interface Queue<Job = unknown, Result = unknown> extends QueueAdmin<Job, 
 
 /**
  * A job of a flow, for `cluster.flow()`. A job with `children` is a parent: it is `blocked` until they have ended, and
- * cannot have `delay_ms`, `expire_ms` or `group`.
+ * cannot have `delay_ms`, `expire_ms` or `group`. No job can have `unique` or `dedup`, because a duplicate would leave
+ * the flow incomplete, or `every_ms`, because the job would never end.
  */
 export interface FlowJob extends JobOptions {
   /** The job's queue. All queues of a flow must have the same part in braces, such as `ship{shop}` and `pay{shop}`. */

@@ -4,7 +4,27 @@ import type { ConcordError } from '../../errors.js';
 import type { WaitKind } from '../../schema/latency-breakdown.js';
 import type { NodeStateDelta } from '../../schema/node-state.js';
 
-/** Options that every request to the cluster accepts. */
+/**
+ * Options that every request to the cluster accepts.
+ *
+ * An unknown option or a surplus argument fails with INVALID, as a rejection if the method returns a promise. The
+ * exceptions are values that are undefined or null, symbol keys, a handle or result of the library that is passed as
+ * the options (such as a lock, for its `fence` and `signal`), the index and the array that `Array.map()` passes, and
+ * the signal that `close()` gets as a listener.
+ *
+ * Under overload, each command is uploaded once, and the clients of a shard get equal shares of it. Once its calls have
+ * waited for 500 ms, a client gives an equal share to each of four kinds of call: fetches of jobs, calls about
+ * delivered jobs (such as acks), adds, and all other commands. Calls of one kind keep their order. The first two kinds
+ * can overtake any earlier call, except each other's for the same queue or `{tag}`. The last two can overtake only
+ * calls for other queues, keys and tags. The commands of a BullMQ `Worker` count as calls about delivered jobs, but can
+ * overtake, and be overtaken by, any other kind. If the client's wait queue is full, it still accepts a kind that uses
+ * less than a sixteenth of it.
+ *
+ * Large responses slow their client down, because a shard keeps at most 16 MiB of a session's unconfirmed responses.
+ * Large requests wait in the client while a node's buffer is full, but reads, lock calls and keepalives do not wait
+ * behind them. File uploads and `memory` writes wait on a node instead. A `memory` write fails with OVERLOADED if its
+ * shard's backlog would outlast its timeout, and a small one can overtake large writes of other keys.
+ */
 export interface CallOptions {
   /**
    * The call's timeout, in milliseconds. When it expires, the call fails with TIMEOUT if it may have taken effect.
@@ -37,12 +57,19 @@ export interface CallOptions {
   readonly trace?: Trace;
 }
 
-/** The option of every long-running call, such as a watch, an election or a wait for a lock. */
+/**
+ * The option of every long-running call, such as a watch, an election or a wait for a lock.
+ *
+ * A call that reaches a limit when it starts fails instead of retrying, except for workers and `election.run()`. If
+ * `secret` is a function, a refused secret or a new CA counts as an outage (UNREACHABLE), because the function can
+ * still return the next secret. Leaving the loop, aborting `signal` or closing the client ends an iteration without an
+ * error.
+ */
 export interface LongRunningOptions {
   /**
    * Called with each temporary error that the client retries, at most every 5 s: a reached limit, or an outage that has
    * lasted 5 s. Also called with the permanent error that ends the call, if no pending promise receives that error.
-   * Default: emit a rate-limited process warning.
+   * Default: emit a `ConcordWarning`, once a minute per call and error code, for at most 10 calls.
    */
   readonly onError?: (error: ConcordError) => void;
 }
@@ -55,7 +82,10 @@ export interface PingOptions {
   readonly signal?: AbortSignal;
 }
 
-/** The state of a client's connection to its cluster. */
+/**
+ * The state of a client's connection to its cluster. `refused` follows 3 s of WRONG_CLUSTER or LOGIN_FAILED. After
+ * either error, the client's locks and permits are lost, and its near cache invalidates every key.
+ */
 export interface ConnectionInfo {
   /**
    * `connected`: at least one node has accepted the client; `ping()` also checks for a quorum. `disconnected`: the
@@ -146,7 +176,17 @@ export interface OperationOptions extends CallOptions {
   readonly group?: string;
 }
 
-/** A client's session. The cluster ties locks and in-flight messages to it. */
+/**
+ * A client's session. The cluster ties locks and in-flight messages to it.
+ *
+ * A client that cannot renew its session reports its locks as lost before `ttl_ms` has passed since the last renewal.
+ * If the session expires, a command whose response was lost fails with an indefinite SESSION_EXPIRED, and the commands
+ * behind it with a definite one.
+ *
+ * While the event loop is blocked, a background thread renews the session. The thread opens its own connection to the
+ * leader, and closes it after `ttl_ms` without use. If the thread cannot start, the process warns, and blocking the
+ * event loop for longer than `ttl_ms` ends the session.
+ */
 export interface SessionInfo {
   /** The session id, which is the Raft log index of the entry that opened the session. 0 if there is no session yet. */
   readonly id: number;

@@ -15,7 +15,7 @@ describe('the BullMQ oracle', () => {
   }).timeout(180_000);
 
   it('accepts exactly the quirks of Redis that the manual lists', () => {
-    const page = readFileSync(join(projectRoot(), 'protocol/client/docs/bullmq.md'), 'utf8');
+    const page = readFileSync(join(projectRoot(), 'protocol/client/docs/bullmq-differences.md'), 'utf8');
     const section = page.split(/^#+ /m).find((text) => text.startsWith('Quirks of Redis\n')) ?? '';
     const [_header, ...names] = [...section.matchAll(/^\| (.+?) \|/gm)].map(([, name]) => name);
     expect(names).to.have.members(Object.keys(QUIRKS));

@@ -116,7 +116,7 @@ function renderEntry({ name, signature, doc, members }: Declaration, pages: Expo
   const links = related.map((word) => renderLink(word, pages.get(word)));
   return [
     `\`\`\`ts\n${breakSignature(signature)}\n\`\`\``,
-    wrapText(text),
+    text.split('\n').map(wrapText).join('\n'),
     members.length === 0 ? '' : renderFieldTable(members),
     throws === '' ? '' : wrapText(`Throws ${throws.replace(/\.?$/, '.')}`),
     related.length === 0 ? '' : wrapText(`Related types: ${links.join(', ')}.`),
@@ -129,7 +129,7 @@ function renderFieldTable(members: readonly Declaration[]): string {
   let variant = 'all';
   const rows = flattenFields(members).map(({ name, signature, doc }) => {
     const [, optional = '', type = ''] = /^[^:=]*?(\??)(?::| =) (.*)$/.exec(signature) ?? [];
-    const { text, defaultValue } = parseDoc(doc);
+    const { text, defaultValue } = parseDoc(doc.replace(/\n+/g, ' '));
     if (isUnion && name === 'kind') variant = renderCode(type);
     return [isUnion ? variant : '', renderCode(name + optional), renderCode(type), defaultValue, text];
   });

@@ -62,12 +62,22 @@ function splitBlocks(lines: readonly string[]): DeclarationBlock[] {
     else if (line.startsWith(' *')) comment.push(line);
     else if (/^[ }]/.test(line)) blocks.at(-1)?.lines.push(line);
     else if (line !== '') {
-      const doc = comment.map((commentLine) => commentLine.replace(/\*\/$/, '').replace(/^(\/\*\*| \*)/, '')).join(' ');
-      blocks.push({ doc: collapseWhitespace(doc), lines: [line] });
+      blocks.push({ doc: unwrapComment(comment), lines: [line] });
       comment = [];
     }
   }
   return blocks;
+}
+
+/** Returns the text of a doc comment, with each paragraph and list item on one line. */
+function unwrapComment(lines: readonly string[]): string {
+  const text = lines.map((line) => line.replace(/\*\/$/, '').replace(/^(\/\*\*| \*)/, '')).join('\n');
+  const unwrapParagraph = (paragraph: string) =>
+    paragraph
+      .split(/\n(?= - )/)
+      .map(collapseWhitespace)
+      .join('\n');
+  return text.trim().split('\n\n').map(unwrapParagraph).join('\n\n');
 }
 
 function parseBlock({ doc, lines }: DeclarationBlock, namePattern: RegExp): Declaration {

@@ -7,7 +7,39 @@ import { QUEUE_DEFAULTS } from '../../../protocol/schema/services/queues/queue-s
 import { projectRoot } from '../../mutations/project-files.js';
 import { parseDoc, readPublicExports, renderApiReference } from '../../support/docs/api-page.js';
 import type { Declaration } from '../../support/docs/declarations.js';
+import { withDeclaredValues } from '../../support/docs/declared-values.js';
 import { expectReference, writeReference } from '../../support/docs/reference-pages.js';
+
+/** Phrases of doc comments, by path. The markers are here, because editors show the comments to users. */
+const QUOTED_LIMITS = [
+  ['Cache', 'up to 1,000,000<!--=GENERATED_KEYS_MAX--> keys'],
+  ['Cache.get', 'after 32<!--=ABSENT_LOOKUPS_MAX--> reads'],
+  ['Cache.get', 'fewer than 8<!--=VERSION_READS_MIN--> reads'],
+  ['Cache.getOrSet', 'waiting for 2<!--=AWAITED_LOADS_MAX--> loads'],
+  ['Cache.increment', '±1,048,576<!--=BATCHED_STEP_MAX-->'],
+  ['CallOptions', 'at most 16 MiB<!--=session_bytes_max-->'],
+  ['Cluster', 'at least 10 s<!--=QUEUED_PATIENCE_MS-->'],
+  ['Cluster', 'after 2 s<!--=HEDGE_INITIAL_INTERVAL_MS-->'],
+  ['Cluster.transaction', 'up to 16 KiB<!--=transaction_snapshot_bytes_max-->'],
+  ['Durability', 'timeout or 45 s<!--=AT_MOST_ONCE_RETRY_WINDOW_MS-->'],
+  ['DurableSteps', 'up to 2 KiB<!--=FIELDS_BYTES_MAX-->'],
+  ['DurableSteps', 'up to 500 ms<!--=LATE_BRANCH_WAIT_MS-->'],
+  ['Files', 'up to 64 KiB<!--=small_file_bytes_max--> takes'],
+  ['Files.append', 'more than 512 KiB<!--=chunk_bytes_max-->'],
+  ['FileSource', 'use 75<!--=OPEN_FILES_PERCENT--> %'],
+  ['JobAdmin.cancel', '30 s<!--=GROUP_HOLD_GRACE_MS--> more'],
+  ['KeyWatch', '10,000<!--=prefix_changes_max--> changes'],
+  ['KeyWatch', '(16<!--=KEY_CHANGES_MAX--> for a single key)'],
+  ['ListingOptions.n', 'above 10,000<!--=UNLIMITED_LISTING_JOBS_MAX--> jobs'],
+  ['ListingOptions.n', 'or 64 MiB<!--=UNLIMITED_LISTING_BYTES_MAX-->'],
+  ['Queue', 'about 60 kB<!--=batch_bytes_max-->'],
+  ['Queue.work', 'at most 30 s<!--=CONFIRMATION_MS_MAX-->'],
+  ['ScheduleOptions.every_ms', 'Below 1,000<!--=CATCH_UP_INTERVAL_MS_MIN-->'],
+  ['Task', 'up to 3 s<!--=session-keeper:DRAIN_TIMEOUT_MS-->'],
+  ['WorkOptions.signals', 'by 25 s<!--=FOREIGN_WORK_MS-->'],
+  ['WorkOptions.signals', 'within 0.2 s<!--=SIGNAL_DEBOUNCE_MS-->'],
+  ['WriteOptions', 'and 200 bytes<!--=EVICTABLE_KEY_OVERHEAD_BYTES-->'],
+] as const;
 
 /** Lists every declaration and nested member with its path, such as `Queue.dequeue.wait_ms`. */
 function flattenWithPaths(
@@ -46,6 +78,11 @@ describe('the API reference', () => {
       expect(pages.get(page)).to.include('## Added');
     });
 
+  it('keeps the paragraphs and lists of a doc comment', () => {
+    const page = renderApiReference(readPublicExports()).pages.get('file-storage.md');
+    expect(page).to.include('\n\nAn upload fails with INVALID if its stream:\n- was already consumed');
+  });
+
   it('covers runtime exports, re-exported types, methods and inline options', () => {
     expect(allDeclarations.map(({ path }) => path)).to.include.members([
       ...Object.keys(library),
@@ -72,6 +109,13 @@ describe('the API reference', () => {
     );
     expect(inline).to.not.deep.equal([]);
     expect(withoutDefault.map(({ path }) => path)).to.deep.equal([]);
+  });
+
+  it('documents limits that equal the constants in the code', () => {
+    for (const [name, phrase] of QUOTED_LIMITS) {
+      const { doc } = allDeclarations.find(({ path }) => path === name) ?? {};
+      expect(doc, name).to.include(withDeclaredValues(phrase).replace(/<!--.*-->/, ''));
+    }
   });
 
   it('documents default values that equal the constants in the code', () => {

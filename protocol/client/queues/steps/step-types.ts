@@ -26,7 +26,13 @@ export interface JobRecorder {
   state<State extends object = Record<string, unknown>>(options?: CallOptions): Promise<Partial<State>>;
 }
 
-/** The retry policy of one step. With `max_deliver`, the step's failures do not count against its job. */
+/**
+ * The retry policy of one step. With `max_deliver`, the step's failures do not count against its job.
+ *
+ * Each failure adds a line to the job's log, and a redrive gives the step new attempts. A job timeout (`limit_ms`) or a
+ * crash counts against the job, not against the step. The backoff frees the worker unless another step is running.
+ * Parallel backoffs then last for the longest delay, and a parallel sleep begins after them.
+ */
 export interface StepOptions {
   /**
    * The maximum number of attempts of the step, up to 255 (0: no limit). The last failure is stored and thrown to the
@@ -43,7 +49,28 @@ export interface StepOptions {
   readonly jitter_percent?: number;
 }
 
-/** The methods with which a handler divides a job into durable steps. */
+/**
+ * The methods with which a handler divides a job into durable steps.
+ *
+ * Names have up to 255 characters. `limit_ms` applies to each delivery. Once the handler has returned or thrown, or
+ * `task.signal` is aborted, no further step starts. The attempt ends when the running steps have settled, or at
+ * `limit_ms`. A running step still stores its result, unless the job has been redelivered, or the step has called
+ * `nack()` or `throttle()`.
+ *
+ * In a replay, a stored step returns its result whatever its arguments. Parallel steps settle in their earlier order,
+ * so a race keeps its winner. If a branch awaits something other than a step, the replay waits for it, for up to 500 ms
+ * per delivery.
+ *
+ * A failed step throws its error again, without running, if it has used up its own attempts, or if the handler caught
+ * the error and a sleep, a later step's error or a timeout then ended the delivery. The step runs again if its error
+ * ended the attempt, directly or as a `cause`. If the handler ended the attempt with an error of its own, `nack()`,
+ * `reject()` or `throttle()`, each step that has failed since the last sleep runs again. If the worker crashed or lost
+ * the job, each step that failed after the last stored result runs again.
+ *
+ * A replayed error keeps its fields two levels deep, up to 2 KiB. Only a process in which a step has thrown the error's
+ * class can restore that class. If the handler rethrows an error that has lost its class, the worker emits a warning,
+ * and the job's failed steps run again.
+ */
 export interface DurableSteps {
   /**
    * Calls `run`, stores its result with the job, and resolves with the stored result. Later deliveries of the job get
@@ -57,8 +84,9 @@ export interface DurableSteps {
   /**
    * Frees the worker, and delays the job by `ms` milliseconds without counting a failure. The handler then starts again
    * from its beginning, and this call resolves immediately. In the delivery that starts the sleep, the promise never
-   * settles, so no `catch` or `finally` block runs, and `task.signal` is aborted. Running steps finish first.
-   * If the sleep cannot be stored, or is inside a step, the attempt fails. A negative `ms` returns immediately.
+   * settles, so no `catch` or `finally` block runs, and `task.signal` is aborted. Running steps finish first; if the
+   * handler throws during that time, the attempt fails. A job that replaces a sleeping job starts without steps. If the
+   * sleep cannot be stored, or is inside a step, the attempt fails. A negative `ms` returns immediately.
    * @throws ConcordError INVALID if the name was already used
    */
   sleep(name: string, ms: number): Promise<void>;
@@ -95,7 +123,9 @@ export interface JobLog {
 /** The methods of a queue that change a stored job and read its log. */
 export interface JobUpdates<Job = unknown> {
   /**
-   * Changes the body, priority or saved state of a job atomically. The job keeps its id, its state and its delay.
+   * Changes the body, priority or saved state of a job atomically. The job keeps its id, its state, its delay, its
+   * steps and its place in its message group, and is ordered by id within its new priority. A recurring job passes the
+   * change to later copies. A completed job's priority cannot change.
    * @throws ConcordError NOT_FOUND, TOO_BIG or QUEUE_FULL; WRONG_STATE for a large change of a job that is just being
    * delivered
    */
