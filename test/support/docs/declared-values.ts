@@ -50,6 +50,8 @@ const DURATIONS_MS = { ms: 1, s: 1000, minute: 60_000, hour: 3_600_000, day: 86_
 const SIZES = { byte: 1, kB: 1e3, MB: 1e6, KiB: 2 ** 10, MiB: 2 ** 20, GiB: 2 ** 30 };
 const UNITS: Record<string, number> = { ...DURATIONS_MS, ...SIZES, '%': 0.01 };
 const MARKED_NUMBER = new RegExp(`(\\d[\\d,.]*)?(\\s+(${Object.keys(UNITS).join('|')})s?)?<!--=(.*?)-->`, 'g');
+/** Only a marker is attached to the text before it. Other comments, such as `<!-- end -->`, start their line. */
+const MALFORMED_MARKER = /(?<=\S)<!--(?!=\S*-->).*?-->/s;
 
 function findConstant(reference: string, file: string | undefined, name: string): string {
   const [only, ...others] = CONSTANTS.filter((other) => other.name === name && other.file === (file ?? other.file));
@@ -59,6 +61,8 @@ function findConstant(reference: string, file: string | undefined, name: string)
 
 /** Returns `page` with the declared value in place of each marked number. @throws Error for an invalid comment */
 export function withDeclaredValues(page: string): string {
+  const [malformed] = MALFORMED_MARKER.exec(page) ?? [];
+  if (malformed !== undefined) throw new Error(`${malformed} checks no number: write it as <!--=NAME-->`);
   return page.replace(MARKED_NUMBER, (marked, printed, _unitText, unit, expression: string) => {
     const value = runInContext(expression.replace(/(?:([a-z][a-z-]*):)?\b([A-Z][A-Z_\d]+)/g, findConstant), DECLARED);
     if (printed === undefined || !Number.isFinite(value)) throw new Error(`${marked} must follow and name a number`);

@@ -85,6 +85,11 @@ describe('manual', () => {
     });
   }
 
+  for (const marker of ['<!-- shards -->', '<!--shards-->', '<!-- =shards-->', '<!--\nshards -->', '<!--=\nshards-->'])
+    it(`rejects the malformed marker ${JSON.stringify(marker)}, whose number would not be checked`, () => {
+      expect(() => withDeclaredValues(`Up to 7${marker} shards.`)).to.throw(marker);
+    });
+
   it('names only source files, and functions in them, that exist', () => {
     const pages = PAGE_PATHS.map((page) => withoutCodeBlocks(readProjectFile(page))).join('\n');
     const references = [...pages.matchAll(/(?:`([#\w]+)\(\)` in )?`([\w/-]+\.tsx?)`/g)];
