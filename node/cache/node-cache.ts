@@ -18,6 +18,7 @@ import { type LineState, READ_FLAGS } from '../../protocol/schema/services/cache
 import { shardGroupName, shardGroupNames, shardOf } from '../../protocol/schema/shards.js';
 import type { MessageOf } from '../../protocol/wire/messages.js';
 import { isLargeValue, type Requester, sendFailure, toFailureFields } from '../network/client.js';
+import type { InternalClient } from '../network/internal-client.js';
 import { serveAgain } from '../network/serve-again.js';
 import { buildCacheState, parseCacheAdminRequest } from './admin-requests.js';
 import { BackupReplication, type CachePeerMessage, type CachePeers } from './backup-replication.js';
@@ -144,7 +145,7 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
   #sessionsCheckedIndex = 0;
 
   constructor(
-    id: string,
+    { connection }: InternalClient,
     env: Env,
     settings: CacheSettings,
     {
@@ -166,8 +167,7 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
     this.#isLowOnSpace = isLowOnSpace;
     this.#replicasOf = replicasOf;
     this.#onRead = onRead;
-    const identity = { clientId: `cache:${id}`, cluster: '', nodes };
-    this.host = new CacheHost({ ...settings, ...identity, canOwn: true, isWriteThrough }, env, this);
+    this.host = new CacheHost({ ...settings, connection, nodes, canOwn: true, isWriteThrough }, env, this);
     this.shedder = new LineShedder(this.host);
     this.#lookups = new ShardLookups(this.host, shards, this);
     this.#replication = new BackupReplication(this.host, peers, buffers.cache_backup_bytes_max);

@@ -1,38 +1,31 @@
 /** Keeps this node's address on the cluster map equal to the address in its settings. */
 
-import { encode } from '../../protocol/encoding/codec.js';
 import { parseAddress } from '../../protocol/platform/address.js';
-import { OPERATIONS } from '../../protocol/schema/operations.js';
 import type { ClusterMap } from '../services/cluster/cluster-map.js';
+import type { InternalClient } from './internal-client.js';
 import type { NetworkOptions, NodeNetwork } from './network.js';
 
-const MEMBER_MOVE = OPERATIONS['member.move'];
 const CHECK_INTERVAL_MS = 1000;
 
 type AddressSettings = Pick<NetworkOptions, 'id' | 'listen' | 'advertise'>;
-
-/** The node's own client session, through which it sends commands to the coordination group's leader. */
-interface NodeSession {
-  runCommand(operation: number, body: Buffer, done: () => void): void;
-}
 
 export class AddressReporter {
   readonly #settings: AddressSettings;
   readonly #network: NodeNetwork;
   readonly #groups: { readonly clusterMap: ClusterMap };
-  readonly #session: NodeSession;
+  readonly #client: InternalClient;
   #nextCheckAt = Number.NEGATIVE_INFINITY;
 
   constructor(
     settings: AddressSettings,
     network: NodeNetwork,
     groups: { readonly clusterMap: ClusterMap },
-    session: NodeSession,
+    client: InternalClient,
   ) {
     this.#settings = settings;
     this.#network = network;
     this.#groups = groups;
-    this.#session = session;
+    this.#client = client;
   }
 
   /** Call only while the coordination group has a leader. */
@@ -47,7 +40,7 @@ export class AddressReporter {
     if (member === undefined || member.state === 'removed' || clusterMap.changedIndex < members.identity.asOf) return;
     if (member.address === address) return;
     this.#nextCheckAt = Number.POSITIVE_INFINITY;
-    this.#session.runCommand(MEMBER_MOVE.number, encode([member.id, address, members.identity.incarnation]), () => {
+    this.#client.runCommand('member.move', [member.id, address, members.identity.incarnation], () => {
       this.#nextCheckAt = now + CHECK_INTERVAL_MS;
     });
   }

@@ -1,10 +1,9 @@
 /** Applies the cluster map on this node: updates peer links, moves shards and, on the leader of `c`, edits the map. */
 
-import { encode } from '../../../protocol/encoding/codec.js';
 import { canServe, type MemberFacts, verdictOf } from '../../../protocol/schema/member-verdict.js';
-import { CLUSTER_SERVICE } from '../../../protocol/schema/services/cluster.js';
 import type { NodeCache } from '../../cache/node-cache.js';
 import { RULES_V4 } from '../../engine/rules.js';
+import type { InternalClient } from '../../network/internal-client.js';
 import type { NodeNetwork } from '../../network/network.js';
 import type { GroupId } from '../../raft/types.js';
 import type { StateStorage } from '../../replication/checkpoints/state-storage.js';
@@ -18,12 +17,11 @@ import type { NodeOptions } from '../config/node-options.js';
 
 const MAP_REFRESH_TIMEOUT_MS = 1000;
 
-const SET_ZONE_OPERATION = CLUSTER_SERVICE.operations['member.zone'].number;
-
 export interface PlacementManagerHost {
   readonly groups: Groups;
   readonly network: NodeNetwork;
   readonly stateStorage: StateStorage;
+  readonly internalClient: InternalClient;
   readonly cache: NodeCache;
   readonly integrity: IntegrityManager;
   readonly now: () => number;
@@ -41,7 +39,7 @@ export class PlacementManager {
   #lastMapIndex = 0;
 
   constructor(options: NodeOptions, host: PlacementManagerHost) {
-    const { groups, network, stateStorage, cache, integrity, now } = host;
+    const { groups, network, stateStorage, internalClient, cache, integrity, now } = host;
     const { id: self, zone = '' } = options;
     this.#self = self;
     this.#groups = groups;
@@ -87,7 +85,7 @@ export class PlacementManager {
         const { suspended, machine, raft } = groups.coordination;
         return suspended || raft.leader === '' || machine.rules.version < RULES_V4 ? null : groups.clusterMap;
       },
-      report: (done) => cache.host.runCommand(SET_ZONE_OPERATION, encode([self, zone]), done),
+      report: (done) => internalClient.runCommand('member.zone', [self, zone], done),
     });
   }
 

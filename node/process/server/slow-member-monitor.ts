@@ -2,12 +2,11 @@
  * Gossips this node's latency report, and runs the judge of slow members. Every node runs the judge, so that a new
  * leader of `c` has the recent history, but only the leader records verdicts.
  */
-import { encode } from '../../../protocol/encoding/codec.js';
 import type { RoundTrip } from '../../../protocol/schema/node-state.js';
 import { OPERATIONS } from '../../../protocol/schema/operations.js';
-import type { NodeCache } from '../../cache/node-cache.js';
 import type { Environment } from '../../environment/environment.js';
 import type { NodeFiles } from '../../files/node-files.js';
+import type { InternalClient } from '../../network/internal-client.js';
 import type { LatencyReport } from '../../network/latency-report.js';
 import type { NodeNetwork } from '../../network/network.js';
 import type { Groups } from '../../replication/groups/groups.js';
@@ -27,7 +26,7 @@ export interface SlowMemberMonitorHost {
   readonly handlers: NodeHandlers;
   readonly groups: Groups;
   readonly network: NodeNetwork;
-  readonly cache: NodeCache;
+  readonly internalClient: InternalClient;
   readonly files: NodeFiles;
   notifyStatusChanged(): void;
 }
@@ -114,10 +113,10 @@ export class SlowMemberMonitor {
   }
 
   #record({ id, slow }: VerdictChange): void {
-    const { cache, handlers } = this.#host;
+    const { internalClient, handlers } = this.#host;
     const fields = { id, slow: slow !== null, median_ms: 0, tail_ms: 0, others_ms: 0, ...slow };
     this.#isRecording = true;
-    cache.host.runCommand(SET_SLOW.number, encode(SET_SLOW.argument.toTuple(fields)), (hasChanged) => {
+    internalClient.runCommand('member.slow', SET_SLOW.argument.toTuple(fields), (hasChanged) => {
       this.#isRecording = false;
       if (hasChanged === true)
         handlers.event(slow === null ? 'member no longer slow' : 'member slow', { member: id, ...slow });

@@ -1,9 +1,7 @@
 /** Creates the subsystems of a node and connects them to each other. */
 
 import { SETTINGS } from '../../../protocol/config/settings.js';
-import { encode } from '../../../protocol/encoding/codec.js';
 import type { ConcordError } from '../../../protocol/errors.js';
-import { FILE_SERVICE } from '../../../protocol/schema/services/files.js';
 import { shardGroupName, shardOf } from '../../../protocol/schema/shards.js';
 import { KeyEvictor } from '../../cache/key-evictor.js';
 import { LossReporter } from '../../cache/loss-reporter.js';
@@ -15,6 +13,7 @@ import { rowsAfter, type StateStore } from '../../environment/state-store.js';
 import { NodeFiles, type NodeFilesHost } from '../../files/node-files.js';
 import { FILE_SETTINGS, fileLimitsFor } from '../../files/settings.js';
 import { AddressReporter } from '../../network/address-reporter.js';
+import { InternalClient } from '../../network/internal-client.js';
 import type { Membership } from '../../network/membership.js';
 import { type NetworkHandlers, NodeNetwork } from '../../network/network.js';
 import { PressureController } from '../../replication/checkpoints/pressure-controller.js';
@@ -64,9 +63,6 @@ import { MainLoop, type MainLoopHandlers } from './main-loop.js';
 import { PlacementManager } from './placement-manager.js';
 import { SlowMemberMonitor } from './slow-member-monitor.js';
 
-const FILE_HOLDS_OPERATION = FILE_SERVICE.operations['file.holds'].number;
-const FILE_COPIES_OPERATION = FILE_SERVICE.operations['file.copies'].number;
-const FILE_PURGE_OPERATION = FILE_SERVICE.operations['file.purge'].number;
 /** Maximum time that an admin request waits for this node to apply the entries committed before the request. */
 const READ_INDEX_WAIT_MS_MAX = 1000;
 /** Maximum number of loads in a response to the admin request `lines`. */
@@ -120,6 +116,7 @@ export class Subsystems {
   readonly waits: WaitVerification;
   readonly admin: AdminHandler;
   readonly status: StatusFeed;
+  readonly internalClient: InternalClient;
   readonly cache: NodeCache;
   readonly renewalGate = new RenewalGate();
   readonly recallLimit: RecallLimit;
@@ -203,13 +200,14 @@ export class Subsystems {
       () => buildNodeState(this),
       (error) => this.reportException('status', error),
     );
+    this.internalClient = new InternalClient(id, env);
     this.cache = this.#createCache();
     this.recallLimit = this.#createRecallLimit();
     this.evictor = this.#createEvictor();
     this.cacheLosses = new LossReporter(this.groups, () => env.wall(), handlers.event);
     this.files = this.#createFiles();
     this.network = this.#createNetwork(input);
-    this.addressReporter = new AddressReporter(options, this.network, this.groups, this.cache.host);
+    this.addressReporter = new AddressReporter(options, this.network, this.groups, this.internalClient);
     this.placement = new PlacementManager(options, this);
     this.redirects = new Redirects(id, this.groups, this.network, env.scheduler);
     this.returningClients = new ReturningClients(env.scheduler, this);
@@ -466,7 +464,7 @@ export class Subsystems {
         send: (to, message) => this.network.peers.send(to, message),
       },
     };
-    return new NodeCache(options.id, this.env, settings, host, options.buffers);
+    return new NodeCache(this.internalClient, this.env, settings, host, options.buffers);
   }
 
   #createRecallLimit(): RecallLimit {
@@ -497,11 +495,9 @@ export class Subsystems {
   }
 
   #createFiles(): NodeFiles {
-    const { groups } = this;
+    const { groups, internalClient } = this;
     const { id: self, data, identity, files = FILE_SETTINGS } = this.options;
     const settings = { directory: `${data}/files`, bootIds: identity.starts, ...files };
-    const report = (operation: number, argument: unknown, done: (isRecorded: boolean) => void) =>
-      this.cache.host.runCommand(operation, encode(argument), (result) => done(result === true));
     const host: NodeFilesHost = {
       self,
       admitChunk: (bytes, isAccepted) =>
@@ -515,13 +511,12 @@ export class Subsystems {
       metadata: () => (groups.coordination.suspended ? null : groups.files),
       clusterTime: () => groups.coordination.machine.time,
       hasLeader: () => groups.coordination.raft.leader !== '',
-      purgeFiles: (upTo, done) =>
-        this.cache.host.runCommand(FILE_PURGE_OPERATION, encode([upTo]), (count) =>
-          done(typeof count === 'number' ? count : null),
-        ),
+      purgeFiles: (upTo, done) => internalClient.runCommand('file.purge', [upTo], (count) => done(count ?? null)),
       catchUp: (done) => groups.coordination.confirmRead(this.now() + READ_INDEX_WAIT_MS_MAX, (error) => done(!error)),
-      reportVersions: (upTo, missing, done) => report(FILE_HOLDS_OPERATION, [self, upTo, missing], done),
-      correctVersions: (held, missing, done) => report(FILE_COPIES_OPERATION, [self, held, missing], done),
+      reportVersions: (upTo, missing, done) =>
+        internalClient.runCommand('file.holds', [self, upTo, missing], (isRecorded) => done(isRecorded === true)),
+      correctVersions: (held, missing, done) =>
+        internalClient.runCommand('file.copies', [self, held, missing], (isRecorded) => done(isRecorded === true)),
       isConnected: (id) => this.network.peers.isUp(id),
       isShortOfSpace: () => this.diskGuard.spaceStatus !== 'ok',
       onStatusChanged: this.notifyStatusChanged,

@@ -1,7 +1,7 @@
 /**
- * Connects a cache controller to the cluster. Every node runs a host, and so does an application with a near cache. The
- * host has its own connection, so that the expiry of its session releases none of the application's locks. It uses only
- * callbacks, because a node must not depend on when promises run.
+ * Connects a cache controller to the cluster. Every node runs a host, and so does an application with a near cache. A
+ * near cache has its own connection, so that the expiry of its session releases none of the application's locks. The
+ * host uses only callbacks, because a node must not depend on when promises run.
  */
 
 import type { CacheAction, CacheControllerSettings, GiveAction, TakeMode } from '../../coherence/actions.js';
@@ -85,14 +85,18 @@ export interface CacheHostHandlers<R> {
 type ForwardAction<R> = Extract<CacheAction<R>, { kind: 'forward' }>;
 type RecordAction = Extract<CacheAction<unknown>, { kind: 'record' }>;
 
-export interface CacheHostSettings extends CacheControllerSettings {
+interface CacheConnectionSettings {
   readonly clientId: string;
   readonly cluster: string;
-  /** Returns the seed addresses for the first connection. */
-  readonly nodes: () => readonly string[];
   /** For a near cache: the links of its client. */
   readonly mainLinks?: LinkPool;
 }
+
+/** A given `connection` must come from `createCacheConnection`. The host starts and stops it. */
+export type CacheHostSettings = CacheControllerSettings & {
+  /** Returns the seed addresses for the first connection. */
+  readonly nodes: () => readonly string[];
+} & (CacheConnectionSettings | { readonly connection: ClusterConnection });
 
 /** Determines how long a closing cache waits before it ends its session. */
 export interface ClosePolicy {
@@ -140,13 +144,7 @@ export class CacheHost<R> implements ClientService {
   readonly #unsentForwards = new Set<R>();
 
   constructor(settings: CacheHostSettings, env: Env, handlers: CacheHostHandlers<R>) {
-    const { clientId, cluster, mainLinks } = settings;
-    // `timeout_ms` is unused: it applies only to application calls, and this connection makes none.
-    const session = { clientId, ttl_ms: CACHE_SESSION_TTL_MS, follow: true, purpose: CACHE_SESSION_MARKER };
-    this.#connection = new ClusterConnection(
-      { ...session, cluster, mainLinks, nodes: [], timeout_ms: CACHE_SESSION_TTL_MS },
-      env,
-    );
+    this.#connection = 'connection' in settings ? settings.connection : createCacheConnection(settings, env);
     this.#connection.watch(this);
     this.timers = this.#connection.timers;
     this.links = this.#connection.links;
@@ -305,14 +303,9 @@ export class CacheHost<R> implements ClientService {
     this.#connection.closeSession(session, timeout_ms, done);
   }
 
-  /** Runs a node's command in the coordination group. `done` gets undefined if it failed or its outcome is unknown. */
-  runCommand(operation: number, body: Buffer, done: (value: unknown) => void): void {
-    this.#submit(COORDINATION_GROUP, { operation, body, mustRun: true }, done);
-  }
-
   /** Sends `line.reclaim` for a backup replica. `done` gets the number of freed cache lines, or 0 after a failure. */
   freeOrphanedLines(group: string, backup: number, done: (lines: number) => void): void {
-    this.#submit(group, { operation: LINE_OPERATIONS.reclaim, body: encode([backup, true]) }, (lines) =>
+    submitCommand(this.#connection, group, { operation: LINE_OPERATIONS.reclaim, body: encode([backup, true]) }, (lines) =>
       done(Number(lines ?? 0)),
     );
   }
@@ -321,21 +314,7 @@ export class CacheHost<R> implements ClientService {
   evictKeys(group: string, plan: FieldsOf<'line.evict'>, done: () => void): void {
     const { number: operation, argument } = OPERATIONS['line.evict'];
     // The command must not wait behind the writes for which it makes room.
-    this.#submit(group, { operation, body: encode(argument.toTuple(plan)), isUrgent: true }, done);
-  }
-
-  /** Runs a command with no timeout. `done` receives its result, or undefined if it failed. */
-  #submit(
-    group: string,
-    command: Pick<CommandSpec, 'operation' | 'body' | 'mustRun' | 'isUrgent'>,
-    done: (value: unknown) => void,
-  ): void {
-    let result: unknown;
-    const toResult = ({ value }: { value: unknown }) => {
-      result = value;
-    };
-    const task: CommandSpec = { ...command, name: '', fence: '', toResult };
-    this.#connection.lane(group).submitInternal(task, Number.POSITIVE_INFINITY, () => done(result));
+    submitCommand(this.#connection, group, { operation, body: encode(argument.toTuple(plan)), isUrgent: true }, done);
   }
 
   /** Relinquishes all cache lines, ends the session and disconnects. A node lets an unneeded session expire. */
@@ -378,7 +357,7 @@ export class CacheHost<R> implements ClientService {
     // A shard that this cache has never used may be unavailable, and must not delay the shutdown.
     let remaining = this.#takeWindows.size;
     for (const group of this.#takeWindows.keys())
-      this.#submit(group, { operation: LINE_OPERATIONS.release, body: encode([]), mustRun: true }, (result) => {
+      submitCommand(this.#connection, group, { operation: LINE_OPERATIONS.release, body: encode([]), mustRun: true }, (result) => {
         if (result === undefined) this.#release = 'failed';
         else if (--remaining === 0) this.#release = 'done';
       });
@@ -699,6 +678,29 @@ export class CacheHost<R> implements ClientService {
     this.#stopServing();
     this.closeSession(this.#session.info.id, isCutOff ? UNWRITABLE_CLOSE_TIMEOUT_MS : CLOSE_TIMEOUT_MS, finish);
   }
+}
+
+/** Creates an unstarted connection whose session can hold cache lines. */
+export function createCacheConnection(settings: CacheConnectionSettings, env: Env): ClusterConnection {
+  const { clientId, cluster, mainLinks } = settings;
+  const session = { clientId, ttl_ms: CACHE_SESSION_TTL_MS, follow: true, purpose: CACHE_SESSION_MARKER };
+  // `timeout_ms` is unused: it applies only to application calls, and this connection makes none.
+  return new ClusterConnection({ ...session, cluster, mainLinks, nodes: [], timeout_ms: CACHE_SESSION_TTL_MS }, env);
+}
+
+/** Runs a command with no timeout. `done` receives its result, or undefined if it failed. */
+export function submitCommand(
+  connection: ClusterConnection,
+  group: string,
+  command: Pick<CommandSpec, 'operation' | 'body' | 'mustRun' | 'isUrgent'>,
+  done: (value: unknown) => void,
+): void {
+  let result: unknown;
+  const toResult = ({ value }: { value: unknown }) => {
+    result = value;
+  };
+  const task: CommandSpec = { ...command, name: '', fence: '', toResult };
+  connection.lane(group).submitInternal(task, Number.POSITIVE_INFINITY, () => done(result));
 }
 
 /**
