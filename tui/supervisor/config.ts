@@ -4,7 +4,7 @@ import { dirname, resolve } from 'node:path';
 import * as yaml from 'yaml';
 import * as z from 'zod';
 import { type BaseUnit, describeUnits, parseQuantity } from '../../protocol/config/quantity.js';
-import { adviseQuotes, findStrayPathText } from '../../protocol/config/setting-text.js';
+import { findStrayPathText } from '../../protocol/config/setting-text.js';
 import { type FileMistake, findVersionMismatch, YamlFile } from '../../protocol/config/yaml-file.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { describeSystemError } from '../../protocol/platform/system-error.js';
@@ -12,6 +12,7 @@ import { REPLICAS_MAX, ZONE_PATTERN, ZONE_RULE } from '../../protocol/schema/pri
 import { didYouMean } from '../../protocol/util/closest-name.js';
 import { decodeText, TextDecodingError } from '../../protocol/util/text-decoding.js';
 import { NAME_PATTERN, NAME_RULE_TEXT } from '../syntax/names.js';
+import { textSchema } from '../syntax/text-schema.js';
 import { LOCAL_NODES_MAX, type NodeAddress } from './types.js';
 
 const CONFIG_FORMAT_VERSION = 1;
@@ -56,7 +57,6 @@ const REPLICAS_ERROR = `expected a replication factor from 1 to ${REPLICAS_MAX}`
 const ZONE_ERROR = `expected a zone: ${ZONE_RULE}`;
 const ADDRESS_ERROR = 'expected a loopback address with a port, such as 127.0.0.1:7101 or "[::1]:7101"';
 
-const textSchema = (rule: string) => z.string({ error: ({ input }) => rule + adviseQuotes(input) });
 const nameSchema = textSchema(NAME_ERROR).regex(NAME_PATTERN, { error: NAME_ERROR });
 const addressSchema = z.string({ error: ADDRESS_ERROR }).refine(isLoopback, { error: ADDRESS_ERROR });
 

@@ -2,7 +2,6 @@
 import { once } from 'node:events';
 import { createRequire } from 'node:module';
 import { fileURLToPath } from 'node:url';
-import { promisify } from 'node:util';
 import { expect } from 'chai';
 import { rateLimit } from 'express-rate-limit';
 import type { SessionData } from 'express-session';
@@ -12,6 +11,7 @@ import { ConcordSessionStore, type SessionStoreOptions } from '../../../protocol
 import { ConcordKeyvStore } from '../../../protocol/client/adapters/keyv.js';
 import { type Cache, type Cluster, ConcordError, connect } from '../../../protocol/client/index.js';
 import { startTestCluster, type TestCluster } from '../../../tui/testing.js';
+import { promisifySessions } from '../../support/client/promisify-sessions.js';
 import { captureWarnings } from '../../support/client/warnings.js';
 import { ChildProgram } from '../../support/processes/program.js';
 import { until } from '../../support/until.js';
@@ -73,16 +73,7 @@ describe('adapters', () => {
   const asOtherProcess = (client: Cluster) => ({ cache: () => client.cache() }) as Cluster;
 
   function createSessions(options: SessionStoreOptions, client = asOtherProcess(cluster)) {
-    const store = new ConcordSessionStore(client, options);
-    return {
-      get: promisify(store.get.bind(store)),
-      set: promisify<string, SessionData, void>(store.set.bind(store)),
-      touch: promisify<string, SessionData, void>(store.touch.bind(store)),
-      destroy: promisify<string, void>(store.destroy.bind(store)),
-      all: promisify(store.all.bind(store)),
-      length: promisify(store.length.bind(store)),
-      clear: promisify<void>(store.clear.bind(store)),
-    };
+    return promisifySessions(new ConcordSessionStore(client, options));
   }
 
   function createCounters(prefix: string, windowMs = HOUR_MS, client = cluster): ConcordRateLimitStore {

@@ -1,9 +1,9 @@
 /** The zod schema of a batch file. Rules that span several fields are checked by `compileBatch`. */
 import * as z from 'zod';
-import { adviseQuotes } from '../../../protocol/config/setting-text.js';
 import { CODES, isErrorCode } from '../../../protocol/errors.js';
 import { REPLICAS_MAX } from '../../../protocol/schema/primitives/replication.js';
 import { didYouMean, findClosestName } from '../../../protocol/util/closest-name.js';
+import { textSchema } from '../../syntax/text-schema.js';
 import { type Expectation, isRegexLiteral, parsePattern } from './expectation.js';
 import { BATCH_LIMITS } from './limits.js';
 import { findFieldPathError } from './reply-fields.js';
@@ -22,7 +22,6 @@ const FAULTS_ERROR = 'expected hold-writes, which makes a killed node lose its u
 const DRILL_SETTINGS_ERROR = 'expected drill settings, such as { outage: 5s, durability: memory }';
 const ADDRESS_ERROR = 'expected node addresses, as host:port,host:port or as a list';
 
-const textSchema = (rule: string) => z.string({ error: ({ input }) => rule + adviseQuotes(input) });
 const nonEmptyString = (rule: string) => textSchema(rule).min(1, { error: rule });
 const clientNameSchema = nonEmptyString(CLIENT_NAME_ERROR)
   .regex(/^[A-Za-z0-9][A-Za-z0-9._-]*$/, { error: CLIENT_NAME_ERROR })

@@ -1,6 +1,5 @@
 /** Tests unawaited calls through the Keyv, express-session and express-rate-limit stores. */
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { promisify } from 'node:util';
 import { expect } from 'chai';
 import type { SessionData } from 'express-session';
 import { ConcordRateLimitStore } from '../../../../protocol/client/adapters/express-rate-limit.js';
@@ -10,6 +9,7 @@ import type { StoreOptions } from '../../../../protocol/client/adapters/types.js
 import type { CacheHandle } from '../../../../protocol/client/cache/cache-handle.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
 import type { ConcordError } from '../../../../protocol/errors.js';
+import { promisifySessions } from '../../../support/client/promisify-sessions.js';
 import type { SimulatedCluster } from '../../cluster/cluster.js';
 import { makeLeader, startCluster } from '../scenario-helpers.js';
 import { startCacheCluster } from './cache-fixture.js';
@@ -33,18 +33,6 @@ type Step = (id: string, text: string) => [actual: Promise<unknown>, expected: u
 type CreateSteps = (client: Cluster, options: StoreOptions, draw: Draw) => Record<string, Step>;
 
 const sessionOf = (user: string, originalMaxAge = 0): SessionData => ({ user, cookie: { originalMaxAge } });
-
-function promisifySessions(store: ConcordSessionStore) {
-  return {
-    get: promisify(store.get.bind(store)),
-    set: promisify<string, SessionData, void>(store.set.bind(store)),
-    touch: promisify<string, SessionData, void>(store.touch.bind(store)),
-    destroy: promisify<string, void>(store.destroy.bind(store)),
-    all: promisify(store.all.bind(store)),
-    length: promisify(store.length.bind(store)),
-    clear: promisify<void>(store.clear.bind(store)),
-  };
-}
 
 function createCounters(client: Cluster, options?: StoreOptions): ConcordRateLimitStore {
   const store = new ConcordRateLimitStore(client, options);
