@@ -514,9 +514,11 @@ export class Subsystems {
       purgeFiles: (upTo, done) => internalClient.runCommand('file.purge', [upTo], (count) => done(count ?? null)),
       catchUp: (done) => groups.coordination.confirmRead(this.now() + READ_INDEX_WAIT_MS_MAX, (error) => done(!error)),
       reportVersions: (upTo, missing, done) =>
-        internalClient.runCommand('file.holds', [self, upTo, missing], (isRecorded) => done(isRecorded === true)),
+        internalClient.runCommand('file.holds', [self, upTo, [...missing]], (isRecorded) => done(isRecorded === true)),
       correctVersions: (held, missing, done) =>
-        internalClient.runCommand('file.copies', [self, held, missing], (isRecorded) => done(isRecorded === true)),
+        internalClient.runCommand('file.copies', [self, [...held], [...missing]], (isRecorded) =>
+          done(isRecorded === true),
+        ),
       isConnected: (id) => this.network.peers.isUp(id),
       isShortOfSpace: () => this.diskGuard.spaceStatus !== 'ok',
       onStatusChanged: this.notifyStatusChanged,
