@@ -14,12 +14,14 @@ export class StorageError extends Error implements FileError {
   readonly code: StorageErrorCode;
   readonly path: string;
   readonly offset: number;
+  readonly problem: string;
 
   constructor(code: StorageErrorCode, path: string, offset: number, problem: string, advice = ADVICE_BY_CODE[code]) {
     super(`${path}, byte ${offset}: ${problem}. ${advice}`);
     this.code = code;
     this.path = path;
     this.offset = offset;
+    this.problem = problem;
   }
 }
 

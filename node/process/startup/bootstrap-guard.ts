@@ -6,6 +6,7 @@
 import { appendFileSync, existsSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { ConcordError } from '../../../protocol/errors.js';
+import { StorageError } from '../../storage/errors.js';
 import { identityPath } from '../../storage/identity.js';
 import { ORIGIN_FILE } from '../../storage/node-files.js';
 import type { NodeConfig, ResolvedConfig } from '../config/config.js';
@@ -40,17 +41,30 @@ export function checkBootstrap({ config, origins }: Pick<ResolvedConfig, 'config
 export function lostDataError({ id, data }: NodeIdAndDirectory, evidence: string, advice?: string): ConcordError {
   const lines = [
     `${id} has no data in ${data}, and ${evidence}. If its disk is not mounted, mount it. If the data is lost:`,
+    describeReplacement(id),
+  ];
+  return new MissingDataError([...lines, ...(advice === undefined ? [] : [advice])].join('\n'));
+}
+
+/** Returns the steps that replace a node whose data directory is empty. */
+function describeReplacement(id: string): string {
+  return [
     `  1. On another node, run \`concord remove ${id} --force --yes\`.`,
     '  2. On a machine from `concord-node setup`, run `concord-node reset --yes`, and then the line that `concord invite`',
     '     prints on another node. In a container, restart the node. Otherwise, start it with an empty data directory,',
     '     a new --id, and --join instead of --peers or --from.',
     'If no majority is left, see `concord-node recover --help`, or restore a backup.',
-  ];
-  return new MissingDataError([...lines, ...(advice === undefined ? [] : [advice])].join('\n'));
+  ].join('\n');
 }
 
-/** Adds the replacement procedure to the cluster's rejection of a node that lost its data or was removed. */
+/** Adds the replacement procedure to the error of a node that lost its data or its identity, or was removed. */
 export function explainLostData(error: Error, location: NodeIdAndDirectory & Pick<NodeConfig, 'rejoin'>): Error {
+  if (error instanceof StorageError && error.code === 'ROT' && error.path === identityPath(location.data)) {
+    // Both `reset` and a restart would fail on the corrupt file.
+    const advice = `A node cannot repair this file. To replace ${location.id}, move the contents of ${location.data} to another directory, and then:`;
+    const procedure = `${advice}\n${describeReplacement(location.id)}`;
+    return new StorageError(error.code, error.path, error.offset, error.problem, procedure);
+  }
   if (!(error instanceof ConcordError)) return error;
   if (error.code === 'REMOVED' && location.rejoin) {
     const advice = `${location.data} belongs to the removed node: to join again under a new ID, start with an empty volume (in Kubernetes, delete the pod's PersistentVolumeClaim and then the pod)`;

@@ -1,8 +1,9 @@
 /** Tests nodes that lose their data and are restarted with unchanged settings, as a process manager would do. */
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
+import { lostDataError } from '../../../node/process/startup/bootstrap-guard.js';
 import { join as joinCluster } from '../../../node/process/startup/join.js';
 import { createRealEnvironment } from '../../../node/process/startup/real-environment.js';
 import { listMembers } from '../../../protocol/client/admin/listings.js';
@@ -57,6 +58,21 @@ describe('a node that has lost its data', () => {
     expect(await program.ended, program.stderr).to.equal(2);
     expect(program.stderr).to.contain(text);
   }
+
+  for (const flags of [[], ['--rejoin']])
+    it(`prints the whole replacement procedure if its identity file is corrupt, with the flags [${flags}]`, async () => {
+      const [address = ''] = await findFreeAddresses(1);
+      const data = join(directory, 'n1');
+      mkdirSync(data, { mode: 0o700 });
+      writeFileSync(join(data, 'identity.json'), '{');
+      const program = startNode('n1', address, '--peers', `n1=${address}`, ...flags);
+      expect(await program.ended, program.stderr).to.equal(1);
+      const [, ...procedure] = lostDataError({ id: 'n1', data }, '').message.split('\n');
+      expect(program.stderr)
+        .to.contain('identity.json, byte 0: the file is not JSON')
+        .and.contain(`move the contents of ${data} to another directory`)
+        .and.contain(procedure.join('\n'));
+    });
 
   it('stops permanently if it has bootstrapped alone and a member of its original cluster connects', async () => {
     const [first = '', second = ''] = await findFreeAddresses(2);
