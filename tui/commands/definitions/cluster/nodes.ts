@@ -3,7 +3,7 @@ import { ConcordError } from '../../../../protocol/errors.js';
 import { type CommandCall, requireNode } from '../../../connection/command-call.js';
 import { withTimeout } from '../../../platform/control-flow.js';
 import type { NodeAction } from '../../../supervisor/types.js';
-import { advice, suggest, type Text } from '../../../syntax/advice.js';
+import { AdviceError, advice, suggest, type Text } from '../../../syntax/advice.js';
 import type { CliCommandSpec } from '../../../syntax/command-spec.js';
 import { defineCommand } from '../define-command.js';
 import { FURTHER_NODES_ARGUMENT } from './node-arguments.js';
@@ -99,6 +99,11 @@ async function controlNode(verb: NodeAction, node: string, call: CommandCall) {
   const supervisor = await call.supervisor();
   if (supervisor === null) throw remoteNodeError(verb, node);
   requireNode(node, supervisor.nodes);
+  if (verb === 'start' && supervisor.nodes.some(({ id, state }) => id === node && state === 'paused'))
+    throw new AdviceError('ALREADY', `${node} is already started, but it is paused`, {
+      details: { node },
+      hint: advice`Run ${suggest(`resume ${node}`)}.`,
+    });
   if (ACTIONS_AWAITING_BOOTSTRAP.has(verb)) await call.awaitBootstrap();
   const pending = call.awaitOrCancel(supervisor.control(verb, node), false);
   const { explicit_timeout_ms } = call;

@@ -60,6 +60,11 @@ describe('a command with several nodes', () => {
       expect([reply.error?.code, reply.error?.hint, requests]).to.deep.equal(['NOT_RUNNING', hint, []]);
     });
 
+  it('suggests `resume` for `start` of one paused node, as for several', async () => {
+    const { reply, requests } = await run('start n1', supervisorWith({ n1: 'paused' }));
+    expect([reply.error?.code, reply.error?.hint, requests]).to.deep.equal(['ALREADY', 'Run `resume n1`.', []]);
+  });
+
   it('suggests no start if all nodes to kill are already down', async () => {
     const { reply } = await run('kill n1 n2', supervisorWith({ n1: 'killed', n2: 'killed' }));
     expect(reply.error).to.include({ code: 'NOT_RUNNING', hint: 'No action is needed.' });
