@@ -1,6 +1,6 @@
 /** The errors for a job that cannot be changed. Each names the job's state, and the call that applies in that state. */
 import type { JobState } from '../../../../protocol/schema/services/queues/job-admin.js';
-import { RULES_V5 } from '../../../engine/rules.js';
+import { RULES_V5, RULES_V10 } from '../../../engine/rules.js';
 import { type Instant, type Outcome, rejection } from '../../../engine/service.js';
 import { stateNameAt } from '../core/state-names.js';
 import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
@@ -63,7 +63,9 @@ export function rejectMissingJob(
   at: Instant,
 ): Outcome {
   const message = `cannot ${verb} job ${id} of queue ${queue}: ${explainMissingJob(lifecycle, queue, id, at)}`;
-  return rejection('NOT_FOUND', message, { queue, id });
+  // Details count towards the size of cached responses, so all replicas must add the state at the same index.
+  const hasState = at.rulesVersion >= RULES_V10 && lifecycle.retention.isCompleted(queue, id);
+  return rejection('NOT_FOUND', message, { queue, id, ...(hasState && { state: 'completed' }) });
 }
 
 function explainMissingJob(lifecycle: MessageLifecycle, queue: string, id: number, { date }: Instant): string {

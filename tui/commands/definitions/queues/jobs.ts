@@ -236,7 +236,7 @@ async function changeJob(
 
 /** The shard's error for a completed job names the library's option. */
 function rethrowWithFlag(error: unknown, queue: string): never {
-  if (!(error instanceof ConcordError) || !error.message.endsWith('the option `completed`')) throw error;
+  if (!(error instanceof ConcordError) || error.details['state'] !== 'completed') throw error;
   throw new AdviceError(error.code, error.message.replace(/`completed`$/, '--completed'), {
     details: error.details,
     hint: advice`Run ${suggest(`completed ${formatName(queue)}`)} to list the completed jobs.`,

@@ -107,10 +107,19 @@ describe('job commands', () => {
     const message = 'cannot cancel job 1 of queue q: it has completed; to remove it anyway, set the option `completed`';
     const { error } = await run('job q 1 cancel --yes', {
       'queue.discard': () => {
-        throw new ConcordError('NOT_FOUND', message);
+        throw new ConcordError('NOT_FOUND', message, { details: { state: 'completed' } });
       },
     });
     expect(error?.message).to.match(/set the option --completed$/);
+    expect(error?.hint).to.contain('`completed q`');
+  });
+
+  it('recognizes a completed job by the details of the error, whatever its wording', async () => {
+    const { error } = await run('job q 1 cancel --yes', {
+      'queue.discard': () => {
+        throw new ConcordError('NOT_FOUND', 'reworded', { details: { state: 'completed' } });
+      },
+    });
     expect(error?.hint).to.contain('`completed q`');
   });
 

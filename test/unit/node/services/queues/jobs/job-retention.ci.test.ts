@@ -1,6 +1,6 @@
 /** Tests the retention of completed jobs and dead letters. */
 import { expect } from 'chai';
-import { RULES_V4, RULES_V5 } from '../../../../../../node/engine/rules.js';
+import { RULES_V4, RULES_V5, RULES_V9, RULES_V10 } from '../../../../../../node/engine/rules.js';
 import { decode, encode } from '../../../../../../protocol/encoding/codec.js';
 import { fromPairs, toPairs } from '../../../../../../protocol/schema/primitives/named-values.js';
 import { createKeyedShard } from '../../../../../support/services/keyed-shard.js';
@@ -87,6 +87,19 @@ describe('the retention of completed jobs', () => {
     shard.ack(WORKER_A, id, delivery);
     expect([deadIds(shard), completedIds(shard), shard.idOfKey('k')]).to.deep.equal([[dead], [completed, id], id]);
   });
+
+  for (const [rules, state] of [
+    [RULES_V9, {}],
+    [RULES_V10, { state: 'completed' }],
+  ] as const)
+    it(`refuses to cancel a completed job, with the details of rules version ${rules}`, () => {
+      const shard = createKeyedShard({ keep_completed: 1 }, {}, rules);
+      const id = shard.complete();
+      expect(shard.run(PRODUCER, 'queue.discard', [id]).outcome).to.deep.include({
+        code: 'NOT_FOUND',
+        details: { queue: 'jobs', id, ...state },
+      });
+    });
 
   it('retains a body of the maximum size', () => {
     const shard = createKeyedShard({ keep_completed: 1 });
