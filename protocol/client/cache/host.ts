@@ -305,8 +305,11 @@ export class CacheHost<R> implements ClientService {
 
   /** Sends `line.reclaim` for a backup replica. `done` gets the number of freed cache lines, or 0 after a failure. */
   freeOrphanedLines(group: string, backup: number, done: (lines: number) => void): void {
-    submitCommand(this.#connection, group, { operation: LINE_OPERATIONS.reclaim, body: encode([backup, true]) }, (lines) =>
-      done(Number(lines ?? 0)),
+    submitCommand(
+      this.#connection,
+      group,
+      { operation: LINE_OPERATIONS.reclaim, body: encode([backup, true]) },
+      (lines) => done(Number(lines ?? 0)),
     );
   }
 
@@ -357,10 +360,15 @@ export class CacheHost<R> implements ClientService {
     // A shard that this cache has never used may be unavailable, and must not delay the shutdown.
     let remaining = this.#takeWindows.size;
     for (const group of this.#takeWindows.keys())
-      submitCommand(this.#connection, group, { operation: LINE_OPERATIONS.release, body: encode([]), mustRun: true }, (result) => {
-        if (result === undefined) this.#release = 'failed';
-        else if (--remaining === 0) this.#release = 'done';
-      });
+      submitCommand(
+        this.#connection,
+        group,
+        { operation: LINE_OPERATIONS.release, body: encode([]), mustRun: true },
+        (result) => {
+          if (result === undefined) this.#release = 'failed';
+          else if (--remaining === 0) this.#release = 'done';
+        },
+      );
   }
 
   #stopServing(): void {
