@@ -42,6 +42,7 @@ export class ReplicaPair {
   readonly group: string;
   /** The log position of the last entry. The workload advances `time` and `version`. */
   index = 0;
+  term = 1;
   time = 0;
   rulesVersion = RULES_V3;
   readonly #limits: MachineLimits;
@@ -82,7 +83,7 @@ export class ReplicaPair {
   }
 
   apply(entry: Buffer, describe: () => string): ApplyResult {
-    const position = { index: ++this.index, term: 1, time: this.time, version: this.rulesVersion };
+    const position = { index: ++this.index, term: this.term, time: this.time, version: this.rulesVersion };
     let applied: ApplyResult | undefined;
     this.#recordEvent(
       () => `${position.index} t=${position.time} v${position.version} ${describe()} -> ${formatApplied(applied)}`,

@@ -4,6 +4,7 @@
  */
 import type { RoundTrip } from '../../../protocol/schema/node-state.js';
 import { OPERATIONS } from '../../../protocol/schema/operations.js';
+import { RULES_V10 } from '../../engine/rules.js';
 import type { Environment } from '../../environment/environment.js';
 import type { NodeFiles } from '../../files/node-files.js';
 import type { InternalClient } from '../../network/internal-client.js';
@@ -113,8 +114,11 @@ export class SlowMemberMonitor {
   }
 
   #record({ id, slow }: VerdictChange): void {
-    const { internalClient, handlers } = this.#host;
-    const fields = { id, slow: slow !== null, median_ms: 0, tail_ms: 0, others_ms: 0, ...slow };
+    const { groups, internalClient, handlers } = this.#host;
+    const { machine, raft } = groups.coordination;
+    // A member of release 0.9.0 could not apply a verdict with a term.
+    const term = machine.rules.version >= RULES_V10 ? raft.term : 0;
+    const fields = { id, slow: slow !== null, median_ms: 0, tail_ms: 0, others_ms: 0, ...slow, term };
     this.#isRecording = true;
     internalClient.runCommand('member.slow', SET_SLOW.argument.toTuple(fields), (hasChanged) => {
       this.#isRecording = false;

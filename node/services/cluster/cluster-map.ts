@@ -6,6 +6,7 @@ import { encode } from '../../../protocol/encoding/codec.js';
 import { list, text, u32, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import type { Avoidance } from '../../../protocol/schema/node-state.js';
+import type { FieldsOf } from '../../../protocol/schema/operations.js';
 import {
   REPLICAS_DEFAULT,
   REPLICAS_MAX,
@@ -83,9 +84,7 @@ export class ClusterMap implements GroupService<typeof CLUSTER_SERVICE> {
     'member.drain': ({ id, drained }, _command, at) =>
       this.#rejectNonMember(id, drained ? 'drain' : 'undo the drain of') ??
       result(encode(this.#avoidances.setDrained(id, drained, at))),
-    'member.slow': ({ id, slow, median_ms, tail_ms, others_ms }, _command, at) =>
-      this.#rejectNonMember(id, 'change the slow verdict of') ??
-      result(encode(this.#avoidances.setSlow(id, slow ? { median_ms, tail_ms, others_ms } : null, at))),
+    'member.slow': (verdict, _command, at) => this.#setSlow(verdict, at),
     'shard.replicas': ({ replicas }, _command, { index }) => this.#setReplicas(replicas, index),
     'shard.map': () => result(encode([...this.placements()].map(toPlacementTuple))),
   };
@@ -221,6 +220,14 @@ export class ClusterMap implements GroupService<typeof CLUSTER_SERVICE> {
     else this.#zoneByMember.put(id, zone);
     this.#markChanged(index);
     return result(encode(true));
+  }
+
+  #setSlow({ id, slow, median_ms, tail_ms, others_ms, term }: FieldsOf<'member.slow'>, at: Position): Outcome {
+    const rejected = this.#rejectNonMember(id, 'change the slow verdict of');
+    if (rejected !== undefined) return rejected;
+    // A deposed leader's client resends its verdict to the successor, which may have judged newer evidence since.
+    if (term !== 0 && term !== at.term) return result(encode(false));
+    return result(encode(this.#avoidances.setSlow(id, slow ? { median_ms, tail_ms, others_ms } : null, at)));
   }
 
   #setReplicas(replicas: number, index: number): Outcome {

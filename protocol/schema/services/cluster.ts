@@ -2,7 +2,7 @@
 
 import { flag, list, named, oneOf, text, tuple, u32, u53 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
-import { clamped, quantity, ranged } from '../primitives/bounds.js';
+import { clamped, identifier, quantity, ranged } from '../primitives/bounds.js';
 import { limitedGauge } from '../primitives/metric.js';
 import { param, params } from '../primitives/params.js';
 import { OPERATE_ACCESS, READ_ALL_ACCESS } from '../primitives/permissions.js';
@@ -155,10 +155,14 @@ export const CLUSTER_SERVICE = {
         param('median_ms', quantity('median_ms', u32), "the member's median round-trip time to a majority"),
         param('tail_ms', quantity('tail_ms', u32), "the 90th percentile of the member's round-trip time to a majority"),
         param('others_ms', quantity('others_ms', u32), 'the same percentile among the fastest majority'),
+        param('term', identifier('term', u53), 'the term of the leader that gave the verdict, or 0 for any term', {
+          default: 0,
+          since: 10,
+        }),
       ),
       result: named('changed', flag),
       description:
-        'Sets or clears the verdict that a member is slow. The leader of `c` sends it. Work avoids a slow member as it avoids a drained one. Result: whether the verdict changed. Fails with `UNKNOWN_NODE` if the node is not a member.',
+        'Sets or clears the verdict that a member is slow. The leader of `c` sends it. A verdict that is logged in another term than `term` has no effect. Work avoids a slow member as it avoids a drained one. Result: whether the verdict changed. Fails with `UNKNOWN_NODE` if the node is not a member.',
       text: ({ id: nodeId, slow }) => `${nodeId} is ${slow ? 'slow' : 'no longer slow'}`,
     }),
     'shard.replicas': command(171, {

@@ -83,6 +83,7 @@ export const anyValue: fc.Arbitrary<unknown> = fc.letrec((tie) => ({
 export class TestReplica {
   readonly machine: GroupMachine;
   index = 0;
+  term = 1;
   time = 0;
   /** The format version of the entries. By default they have none, and the oldest rules apply. */
   version: number | undefined;
@@ -93,8 +94,8 @@ export class TestReplica {
 
   apply(entry: Buffer): ApplyResult {
     this.index++;
-    const { index, time, version } = this;
-    return this.machine.applyEntry(entry, { index, term: 1, time, ...(version !== undefined && { version }) });
+    const { index, term, time, version } = this;
+    return this.machine.applyEntry(entry, { index, term, time, ...(version !== undefined && { version }) });
   }
 
   /** Applies a command, encoded as a leader would after confirming that the session is alive. */

@@ -1,9 +1,13 @@
 /** Tests which members the cluster finds slow, and when it ends a verdict. */
 import { expect } from 'chai';
+import { RULES_V9 } from '../../../../node/engine/rules.js';
+import { InternalClient } from '../../../../node/network/internal-client.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../node/raft/entry-batch.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { decodeMessage } from '../../../../protocol/wire/message-codec.js';
 import { FEATURE_AVOIDED } from '../../../../protocol/wire/messages.js';
-import type { SimulatedCluster } from '../../cluster/cluster.js';
+import { patch } from '../../../support/stub.js';
+import { SimulatedCluster } from '../../cluster/cluster.js';
 import type { SimulationOptions } from '../../cluster/nodes.js';
 import { EnqueueLoad, leaderOf, makeLeader, RawClient, startCluster } from '../scenario-helpers.js';
 
@@ -103,6 +107,64 @@ describe('slow verdict', () => {
     await cluster.advance(REACTION_MS);
     expect([leaderOf(cluster, 'c'), slowMembers(cluster)]).to.deep.equal(['n2', ['n3']]);
     await waitForSlowMembers(cluster, []);
+  });
+
+  describe('around a change of leader or release', () => {
+    const { runCommand } = InternalClient.prototype;
+    afterEach(() => patch(InternalClient.prototype, { runCommand }));
+
+    /** Lists the term and the result of each `member.slow` that a node sends. `onSent` gets their count so far. */
+    function recordVerdicts(onSent = (_count: number) => {}): [term: unknown, hasChanged: unknown][] {
+      const verdicts: [unknown, unknown][] = [];
+      let count = 0;
+      InternalClient.prototype.runCommand = function (name, argument, done) {
+        if (name === 'member.slow') onSent(++count);
+        runCommand.call(this, name, argument, (result) => {
+          if (name === 'member.slow') verdicts.push([(argument as unknown[])[5], result]);
+          done(result as never);
+        });
+      };
+      return verdicts;
+    }
+    const termOf = (cluster: SimulatedCluster) => cluster.replica('n1', 'c')?.raft.term;
+
+    it('has no effect if it reaches the successor of the leader that gave it', async () => {
+      const cluster = await startQuietCluster();
+      await makeLeader(cluster, 'n1', 'c');
+      const firstTerm = termOf(cluster);
+      const verdicts = recordVerdicts((count) => {
+        if (count === 1) cluster.replica('n1', 'c')?.raft.transferLeadership('n2', cluster.machine('n1').now);
+      });
+      makeDistant(cluster, 'n3');
+      await waitForSlowMembers(cluster, ['n3']);
+      await cluster.advance(1000);
+      const reporters = cluster.trace.flatMap((line) => /(n\d) reports member slow/.exec(line)?.[1] ?? []);
+      expect(reporters).to.deep.equal(['n2']);
+      expect(verdicts).to.deep.equal([
+        [firstTerm, false],
+        [termOf(cluster), true],
+      ]);
+    });
+
+    it('carries its term only once all members support that', async () => {
+      const cluster = new SimulatedCluster(1);
+      cluster.machine('n2').entriesVersion = RULES_V9;
+      cluster.start(...cluster.ids);
+      await makeLeader(cluster, 'n1', 'c');
+      const verdicts = recordVerdicts();
+      makeDistant(cluster, 'n3');
+      await waitForSlowMembers(cluster, ['n3'], 20_000);
+      cluster.kill('n2');
+      cluster.machine('n2').entriesVersion = NEWEST_ENTRY_VERSION;
+      cluster.start('n2');
+      cluster.network.delayPackets('n3', null);
+      await waitForSlowMembers(cluster, [], 20_000);
+      await cluster.advance(1000);
+      expect(verdicts).to.deep.equal([
+        [undefined, true],
+        [termOf(cluster), true],
+      ]);
+    });
   });
 
   it('outlasts the death of a fast member, and then ends when the slow member recovers', async () => {

@@ -1,5 +1,6 @@
 /** Tests the drains and slow verdicts on the cluster map. */
 import { expect } from 'chai';
+import { RULES_V10 } from '../../../../../node/engine/rules.js';
 import { RELAPSE_WINDOW_MS } from '../../../../../node/services/cluster/avoidances.js';
 import { ClusterMapFixture } from '../../../../support/services/cluster-map-fixture.js';
 
@@ -35,6 +36,22 @@ describe('avoided members on the cluster map', () => {
     fixture.group.wait(RELAPSE_WINDOW_MS);
     setSlow('n1', true);
     expect(fixture.map.relapsesOf('n1')).to.equal(0);
+  });
+
+  it('ignores a verdict of an earlier term, whether it sets or clears, and applies one without a term', () => {
+    const judge = (slow: boolean, term: number) => fixture.client.run('member.slow', ['n1', slow, 200, 300, 2, term]);
+    const isSlow = () => fixture.map.avoidanceOf('n1') !== undefined;
+    fixture.group.replica.version = RULES_V10;
+    fixture.group.replica.term = 3;
+    const { changedIndex } = fixture.map;
+    judge(true, 2);
+    expect([isSlow(), fixture.map.changedIndex]).to.deep.equal([false, changedIndex]);
+    judge(true, 3);
+    expect(isSlow()).to.equal(true);
+    judge(false, 2);
+    expect(isSlow()).to.equal(true);
+    setSlow('n1', false);
+    expect(isSlow()).to.equal(false);
   });
 
   it('forgets a removed member, and rejects commands about it', () => {
