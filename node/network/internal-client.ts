@@ -1,6 +1,6 @@
 /**
- * The node as a client of its own cluster. Only a leader can propose, and nodes do not forward commands, so a node sends
- * its own commands as any client does: to the leader, in a session, and exactly once.
+ * The node as a client of its own cluster. Only a leader can propose, and nodes do not forward commands, so a node
+ * sends its own commands as any client does: to the leader, in a session, and exactly once.
  *
  * The node's cache shares this connection, so that a node has only one session. The cache opens and ends that session,
  * because its cache lines are all that the session holds. A command waits until the session is open.
