@@ -1,5 +1,6 @@
 /** Establishes a link's connection: decides when to dial, and whether directly or through a relay. */
 
+import type { ConcordError } from '../../errors.js';
 import { Backoff } from '../../platform/backoff.js';
 import type { Env, Timer } from '../../platform/env.js';
 import { CallbackTimer, type TimerHeap } from '../../platform/timer-heap.js';
@@ -36,6 +37,8 @@ const FIRST_CONNECT_TIMEOUT_MS = 500;
 const DIRECT_PAUSE_MS_MIN = 2 * REDIAL_MS_MAX;
 /** A member counts as needed for this long after a request that only this member can serve. */
 const DEMAND_VALID_MS = 10_000;
+/** After a stall, a link to a living node is up again within this time, directly or through a relay. */
+const REROUTE_MS = 1000;
 
 /** Whether the client needs a member. The need is `possible` while some Raft group has no reachable leader. */
 export type MemberNeed = 'none' | 'possible' | 'certain';
@@ -58,7 +61,6 @@ export interface DialOwner {
 interface DialingLink extends ConnectionHandlers<MessageOf<'welcome'>> {
   readonly node: string;
   readonly incarnation: string;
-  readonly isUp: boolean;
   drop(reason: string): void;
 }
 
@@ -68,19 +70,42 @@ export interface DialRoute {
   readonly to: string;
 }
 
+/** A connection attempt. It keeps its state when it continues through a relay or with its hedged attempt. */
+class Attempt {
+  readonly kind = 'dialing';
+  readonly dialedAt_ms: number;
+  connection: Connection;
+  openedAt_ms: number;
+  isRestartable = true;
+  isOverdue = false;
+  hedge: { readonly connection: Connection; readonly route: DialRoute } | undefined;
+  hedgeCount = 0;
+  hasHedged = false;
+  hedgeBackoffEnd_ms = 0;
+  /** True if a hedged attempt is due, but waits until the client needs the member. */
+  isHedgeDeferred = false;
+  next: 'backoff' | 'stopped' = 'backoff';
+
+  constructor(now_ms: number, connection: Connection) {
+    this.dialedAt_ms = now_ms;
+    this.openedAt_ms = now_ms;
+    this.connection = connection;
+  }
+}
+
+/** `docs/internals.md` describes the states. `next` is the state that follows when the connection closes. */
+type DialState =
+  | { readonly kind: 'backoff' | 'postponed' | 'redialing' | 'stopped' }
+  | { readonly kind: 'refreshing'; wait?: Timer }
+  | Attempt
+  | { readonly kind: 'connected'; connection: Connection; since_ms: number; next: 'backoff' | 'redialing' | 'stopped' };
+
 export class Dialer {
   address: string;
   route: DialRoute;
-  /** The established connection, or else the main attempt. */
-  connection: Connection | undefined;
-  isConnecting = false;
   lastFailure: CloseReason | undefined;
   /** The shortest handshake, which is at least two round trips. Undefined before the first one. */
   bestHandshake_ms: number | undefined;
-  /** If true, the next connection attempt begins with a relay. */
-  skipsDirectAttempt = false;
-  /** If true, the link `isConnecting` as soon as its connection closes, so that requests wait instead of failing. */
-  redialsAtOnce = false;
   /** A direct attempt that begins before this time follows a change of path, and gets a short timeout. */
   reroutingEnd_ms = Number.NEGATIVE_INFINITY;
   readonly #env: Env;
@@ -94,25 +119,13 @@ export class Dialer {
   readonly #directTimeoutTimer = new CallbackTimer(() => this.#checkDirectAttempt(), false);
   readonly #hedgeTimer = new CallbackTimer(() => this.#startHedge());
   readonly #relays = new RelaySelector(() => this.#owner.listRelays(this.#link.node));
-  #hedge: { readonly connection: Connection; readonly route: DialRoute } | undefined;
-  #hedgeCount = 0;
-  #hasHedged = false;
-  #hedgeBackoffEnd_ms = 0;
-  /** True if a hedged attempt is due, but waits until the client needs the member. */
-  #isHedgeDeferred = false;
+  #state: DialState = { kind: 'backoff' };
   #wasRelayed = false;
-  #openedAt_ms = 0;
-  #dialedAt_ms = 0;
-  #upSince_ms = 0;
-  /** Set while a connection attempt waits for the application's async function to return the secret. */
-  #secretRefresh: Timer | undefined;
-  /** Why the direct connection failed. Set only while the link goes through a relay. */
+  /** Why the direct connection failed. Set only if the current or last connection goes through a relay. */
   #directFailure: CloseReason | undefined;
-  /** The time after which `reconnectNow` restarts the current connection attempt. */
-  #stalledAt_ms = 0;
+  /** If true, the next connection attempt begins with a relay. */
+  #skipsDirectAttempt = false;
   #demandEnd_ms = Number.NEGATIVE_INFINITY;
-  #isPostponed = false;
-  #isClosed = false;
 
   constructor(env: Env, timers: TimerHeap, owner: DialOwner, link: DialingLink, address: string) {
     this.#env = env;
@@ -127,10 +140,22 @@ export class Dialer {
     this.#relayPause = new DialPause(timers, REDIAL_MS_MIN);
   }
 
+  /** The established connection, or else the main attempt. */
+  get connection(): Connection | undefined {
+    return 'connection' in this.#state ? this.#state.connection : undefined;
+  }
+
+  /** True from the start of a connection attempt until it succeeds, fails or is overdue. */
+  get isConnecting(): boolean {
+    const state = this.#state;
+    return state.kind === 'dialing' ? !state.isOverdue : state.kind === 'refreshing' || state.kind === 'redialing';
+  }
+
   get isRelayed(): boolean {
     return this.#directFailure !== undefined;
   }
 
+  /** The address of the relay that the link would try first, or '' if there is none. */
   get preferredRelay(): string {
     return this.#relays.preferred;
   }
@@ -145,9 +170,13 @@ export class Dialer {
    * as it would have noticed the member's return, and the clients of a returning node do not all dial at once.
    */
   #onRedialDue(): void {
-    this.#isPostponed = this.#shouldPostpone();
-    if (this.#isPostponed) this.#timers.set(this.#redialTimer, this.#backoff.nextDelayMs());
+    if (this.#shouldPostpone()) this.#wait('postponed');
     else this.connect();
+  }
+
+  #wait(kind: 'backoff' | 'postponed' | 'redialing', elapsed_ms = 0): void {
+    this.#state = { kind };
+    this.#timers.set(this.#redialTimer, this.#backoff.nextDelayMs() - elapsed_ms);
   }
 
   #shouldPostpone(): boolean {
@@ -174,53 +203,45 @@ export class Dialer {
     return need === 'certain' || this.#relayPause.isOver(need === 'possible');
   }
 
+  /** Called when a request can be served only by this link's member. */
   demand(): void {
+    const state = this.#state;
     this.#demandEnd_ms = this.#timers.now() + DEMAND_VALID_MS;
-    if (this.#isPostponed && !this.#shouldPostpone()) this.connect();
-    if (this.#isHedgeDeferred) this.#startHedge();
+    if (state.kind === 'postponed' && !this.#shouldPostpone()) this.connect();
+    if (state.kind === 'dialing' && state.isHedgeDeferred) this.#startHedge();
   }
 
   /** An attempt that began while the member was down is probably lost, and its timeout would choose a relay. */
   onMemberReturned(): void {
     this.#relayPause.reset();
-    if (this.connection !== undefined) this.reconnectNow();
+    if (this.#state.kind === 'dialing') this.reconnectNow();
   }
 
   connect(): void {
-    if (this.#isClosed || this.connection !== undefined || this.#secretRefresh !== undefined) return;
+    const { kind } = this.#state;
+    if (kind !== 'backoff' && kind !== 'postponed' && kind !== 'redialing') return;
     this.#timers.clear(this.#redialTimer);
-    this.isConnecting = true;
-    this.#isPostponed = false;
-    const source = this.#env.network.identity?.source;
-    if (source === undefined) {
-      this.#dial();
-      return;
-    }
-    let isDone = false;
-    const wait = source.refresh((error) => {
-      isDone = true;
-      this.#secretRefresh = undefined;
-      this.isConnecting = error === null;
+    const state: DialState = { kind: 'refreshing' };
+    this.#state = state;
+    const onRefreshed = (error: Error | null) => {
+      if (this.#state !== state) return;
       if (error === null) this.#dial();
-      else this.#timers.set(this.#redialTimer, this.#backoff.nextDelayMs());
-    });
-    if (!isDone) this.#secretRefresh = wait;
+      else this.#wait('backoff');
+    };
+    const source = this.#env.network.identity?.source;
+    if (source === undefined) onRefreshed(null);
+    else state.wait = source.refresh(onRefreshed);
   }
 
   #dial(): void {
     this.#directFailure = undefined;
-    this.#dialedAt_ms = this.#timers.now();
-    this.#stalledAt_ms = this.#dialedAt_ms + CONNECT_STALLED_MS;
     this.#directPause.begin();
-    this.#hedgeCount = 0;
-    this.#hasHedged = false;
     this.#relays.onDialStarted();
-    this.#hedgeBackoffEnd_ms = 0;
-    const failure = this.skipsDirectAttempt ? this.lastFailure : undefined;
-    this.skipsDirectAttempt = false;
-    if (failure !== undefined && this.#tryRelay(failure)) return;
-    this.#openConnection(this.address, '');
-    this.#scheduleDirectCheck();
+    const failure = this.#skipsDirectAttempt ? this.lastFailure : undefined;
+    this.#skipsDirectAttempt = false;
+    if (failure === undefined || !this.#tryRouteThroughRelay(failure)) this.route = { address: this.address, to: '' };
+    this.#state = new Attempt(this.#timers.now(), this.#openConnection());
+    if (!this.isRelayed) this.#scheduleDirectCheck();
   }
 
   /** A stall of this process delays the attempt too, and the timer has used up its grace if that has happened before. */
@@ -231,16 +252,17 @@ export class Dialer {
 
   /** Runs repeatedly, because the node's id and a relay can become known at any time during the attempt. */
   #checkDirectAttempt(): void {
-    if (this.#isQueuedAtNode || this.isRelayed) return;
-    const age_ms = this.#timers.now() - this.#dialedAt_ms;
-    if (this.preferredRelay !== '' && age_ms >= this.#directTimeoutMs() && this.#canTryRelay)
+    const attempt = this.#state;
+    if (attempt.kind !== 'dialing' || this.#isQueuedAtNode || this.isRelayed) return;
+    const age_ms = this.#timers.now() - attempt.dialedAt_ms;
+    if (this.preferredRelay !== '' && age_ms >= this.#directTimeoutMs(attempt) && this.#canTryRelay)
       this.#link.drop(`no response within ${Math.round(age_ms / 100) / 10} s`);
     else this.#scheduleDirectCheck();
   }
 
-  #directTimeoutMs(): number {
+  #directTimeoutMs({ dialedAt_ms }: Attempt): number {
     const { node } = this.#link;
-    if (this.#dialedAt_ms < this.reroutingEnd_ms || this.#owner.isRelayedElsewhere(node))
+    if (dialedAt_ms < this.reroutingEnd_ms || this.#owner.isRelayedElsewhere(node))
       return Math.min(DIRECT_CONNECT_TIMEOUT_MS, this.bestHandshake_ms ?? 0);
     // The member runs, so its address is probably stale, as in a DNS cache after its pod was replaced.
     if (this.#owner.reportedStateOf(node) === 'up' && this.#need === 'certain')
@@ -253,36 +275,35 @@ export class Dialer {
    * because TCP would retry only after a second or more. Restarts only once, to give a distant member enough time.
    */
   reconnectNow(): void {
-    if (this.#isHedgeDeferred) this.#startHedge();
-    const connection = this.connection;
-    const isLost = connection?.isConnecting === true && !connection.isAwaitingWelcome;
-    if (!isLost || this.isRelayed || this.#timers.now() < this.#stalledAt_ms) {
+    const attempt = this.#state;
+    if (attempt.kind !== 'dialing') {
       this.connect();
       return;
     }
-    this.#restartAttempt();
-    this.#stalledAt_ms = Number.POSITIVE_INFINITY;
+    if (attempt.isHedgeDeferred) this.#startHedge();
+    const isLost = attempt.connection.isConnecting && !attempt.connection.isAwaitingWelcome;
+    const isStalled = this.#timers.now() >= attempt.dialedAt_ms + CONNECT_STALLED_MS;
+    if (!isLost || !isStalled || !attempt.isRestartable || this.isRelayed) return;
+    this.#restart(attempt);
+    if (this.#state.kind === 'dialing') this.#state.isRestartable = false;
   }
 
-  /** Dials a relay after the direct connection has failed. Returns false if there is no relay to try. */
-  #tryRelay(reason: CloseReason): boolean {
+  /** Chooses a relay after the direct connection has failed. Returns false if there is no relay to try. */
+  #tryRouteThroughRelay(reason: CloseReason): boolean {
     // A member at its connection limit would also refuse the relayed connection.
-    if (this.#isClosed || this.isRelayed || isNodeFull(reason) || !this.#canTryRelay) return false;
+    if (this.isRelayed || isNodeFull(reason) || !this.#canTryRelay) return false;
     const address = this.#relays.nextForAttempt();
     if (address === '') return false;
     this.#directFailure = reason;
-    this.#openConnection(address, this.#link.node);
+    this.route = { address, to: this.#link.node };
     return true;
   }
 
-  #openConnection(address: string, to: string): void {
-    this.route = { address, to };
-    this.#openedAt_ms = this.#timers.now();
-    this.connection = dial(this.#env, address, this.#owner.buildHello(to), this.#link);
-    this.#timers.set(
-      this.#hedgeTimer,
-      this.lastFailure?.error?.code === 'UNREACHABLE' ? HEDGE_INTERVAL_MS : HEDGE_INITIAL_INTERVAL_MS,
-    );
+  #openConnection(): Connection {
+    const connection = dial(this.#env, this.route.address, this.#owner.buildHello(this.route.to), this.#link);
+    const hasTimedOut = this.lastFailure?.error?.code === 'UNREACHABLE';
+    this.#timers.set(this.#hedgeTimer, hasTimedOut ? HEDGE_INTERVAL_MS : HEDGE_INITIAL_INTERVAL_MS);
+    return connection;
   }
 
   /**
@@ -290,87 +311,94 @@ export class Dialer {
    * also alternate while the direct attempt is queued, in case the address leads to something other than the node.
    */
   #startHedge(): void {
-    const hedge = this.#hedge;
+    const attempt = this.#state;
+    if (attempt.kind !== 'dialing') return;
+    const { hedge } = attempt;
     if (!this.#isQueuedAtNode && hedge?.route.to === '' && hedge.connection.isAwaitingWelcome)
-      this.#promoteHedge(hedge.connection, hedge.route);
+      this.#promoteHedge(attempt, hedge.connection, hedge.route);
     this.#timers.set(this.#hedgeTimer, HEDGE_INTERVAL_MS);
     // Each attempt that reaches a slow node costs it a loop iteration, and delays the clients behind it in its queue.
     const now_ms = this.#timers.now();
-    const age_ms = now_ms - this.#dialedAt_ms;
+    const age_ms = now_ms - attempt.dialedAt_ms;
     const isPatient = this.#isQueuedAtNode && age_ms < QUEUED_PATIENCE_MS;
-    this.#isHedgeDeferred = isPatient && this.#need === 'none';
-    if (this.#isHedgeDeferred || this.#isDispensable) return;
-    const isWaiting = this.connection?.isAwaitingWelcome === true;
+    attempt.isHedgeDeferred = isPatient && this.#need === 'none';
+    if (attempt.isHedgeDeferred || this.#isDispensable) return;
+    const isWaiting = attempt.connection.isAwaitingWelcome;
     // The queued attempt can have been lost without notice, so a waiting call or a new relay justifies one more at once.
     const canRelay = this.#need === 'certain' && this.preferredRelay !== '';
-    const isUrgent = this.#isQueuedAtNode && !this.#hasHedged && (this.#isDemanded || canRelay);
-    if (isUrgent) this.#hedgeCount = 0;
-    const isBackingOff = isWaiting && !isUrgent && now_ms < this.#hedgeBackoffEnd_ms;
+    const isUrgent = this.#isQueuedAtNode && !attempt.hasHedged && (this.#isDemanded || canRelay);
+    if (isUrgent) attempt.hedgeCount = 0;
+    const isBackingOff = isWaiting && !isUrgent && now_ms < attempt.hedgeBackoffEnd_ms;
     if (isBackingOff && !this.isRelayed) return;
     const alternates = this.isRelayed || this.#wasRelayed || isWaiting;
-    const useRelay = !isBackingOff && (alternates && this.#hedgeCount++ % 2 === 0 ? !this.isRelayed : this.isRelayed);
+    const useRelay = !isBackingOff && (alternates && attempt.hedgeCount++ % 2 === 0 ? !this.isRelayed : this.isRelayed);
     const relay = useRelay && this.#canTryRelay ? this.#relays.nextForHedge() : '';
     const route = relay === '' ? { address: this.address, to: '' } : { address: relay, to: this.#link.node };
     if (isWaiting && (relay !== '' || !this.isRelayed))
-      this.#hedgeBackoffEnd_ms = now_ms + Math.min(2 * age_ms, HEDGE_BACKOFF_MS_MAX);
+      attempt.hedgeBackoffEnd_ms = now_ms + Math.min(2 * age_ms, HEDGE_BACKOFF_MS_MAX);
     // A second direct attempt joins the same queue, unless the address is a load balancer's. Before its first welcome,
     // the client cannot know that.
     const mayBeBalanced = this.#link.incarnation !== '' && !this.#owner.isMemberAddress(this.address);
     if (isPatient && relay === '' && !mayBeBalanced && !isUrgent) return;
-    this.#hasHedged = true;
-    this.#hedge?.connection.destroy();
-    this.#hedge = { connection: dial(this.#env, route.address, this.#owner.buildHello(route.to), this.#link), route };
+    attempt.hasHedged = true;
+    attempt.hedge?.connection.destroy();
+    attempt.hedge = { connection: dial(this.#env, route.address, this.#owner.buildHello(route.to), this.#link), route };
   }
 
-  #stopHedging(): void {
+  #stopHedging(attempt: Attempt): void {
     this.#timers.clear(this.#hedgeTimer);
-    this.#isHedgeDeferred = false;
-    this.#hedge?.connection.destroy();
-    this.#hedge = undefined;
+    attempt.isHedgeDeferred = false;
+    attempt.hedge?.connection.destroy();
+    attempt.hedge = undefined;
   }
 
   /** Replaces the original connection attempt with the hedged attempt, which has got further. */
-  #promoteHedge(connection: Connection, route: DialRoute): void {
-    this.#hedge = undefined;
-    this.connection?.destroy();
-    this.connection = connection;
+  #promoteHedge(attempt: Attempt, connection: Connection, route: DialRoute): void {
+    attempt.hedge = undefined;
+    attempt.connection.destroy();
+    attempt.connection = connection;
     this.route = route;
     if (route.to === '') this.#directFailure = undefined;
     else this.#directFailure ??= { by: 'us', error: null, message: 'no response' };
   }
 
-  #restartAttempt(): void {
-    const attempt = this.connection;
-    this.connection = undefined;
-    this.#stopHedging();
+  #restart(attempt: Attempt): void {
+    this.#state = { kind: attempt.next };
+    this.#stopHedging(attempt);
     this.#timers.clear(this.#directTimeoutTimer);
-    attempt?.destroy();
+    attempt.connection.destroy();
     this.connect();
   }
 
-  /** Called when `connection` has its welcome. Returns false if the link must not use that connection. */
-  acceptAttempt(connection: Connection): boolean {
-    if (connection === this.#hedge?.connection) this.#promoteHedge(connection, this.#hedge.route);
-    if (connection !== this.connection) return false;
-    this.#stopHedging();
+  /**
+   * Returns the duration of the handshake in ms, or undefined if the link must not use `connection`. `check` returns
+   * the error with which to refuse the node, if any.
+   */
+  onWelcome(connection: Connection, check: () => ConcordError | undefined): number | undefined {
+    const attempt = this.#state;
+    if (attempt.kind !== 'dialing') return undefined;
+    if (connection === attempt.hedge?.connection) this.#promoteHedge(attempt, connection, attempt.hedge.route);
+    if (connection !== attempt.connection) return undefined;
+    this.#stopHedging(attempt);
     // The node may have become ready just after the direct connection failed. The link would stay relayed for a minute.
     const wasStarting = this.#directFailure?.isPortClosed || this.#directFailure?.error?.code === 'NOT_FOUNDED';
     if (wasStarting && !this.#wasRelayed) {
       this.#wasRelayed = true;
-      this.#restartAttempt();
-      return false;
+      this.#restart(attempt);
+      return undefined;
     }
-    return true;
+    const rejection = check();
+    if (rejection === undefined) return this.#becomeConnected(attempt);
+    connection.refuse(rejection.code, rejection.message);
+    return undefined;
   }
 
-  /** Called when the link has accepted the welcome. Returns the duration of the handshake in ms. */
-  onConnected(): number {
+  #becomeConnected({ connection, openedAt_ms, next }: Attempt): number {
     this.#timers.clear(this.#directTimeoutTimer);
-    this.#upSince_ms = this.#timers.now();
-    const handshake_ms = this.#upSince_ms - this.#openedAt_ms;
+    this.#state = { kind: 'connected', connection, since_ms: this.#timers.now(), next };
+    const handshake_ms = this.#state.since_ms - openedAt_ms;
     this.bestHandshake_ms = Math.min(this.bestHandshake_ms ?? Infinity, handshake_ms);
     this.lastFailure = undefined;
-    this.isConnecting = false;
     this.#wasRelayed = this.isRelayed;
     this.#relays.onConnected();
     this.#directPause.reset();
@@ -380,43 +408,63 @@ export class Dialer {
 
   /** Returns the failure to report. The attempt continues. */
   onWelcomeLate(reason: CloseReason): CloseReason {
-    this.isConnecting = false;
+    if (this.#state.kind === 'dialing') this.#state.isOverdue = true;
     this.lastFailure = this.#directFailure ?? reason;
     return this.lastFailure;
   }
 
   /** Schedules the next attempt and returns the failure to report, or returns undefined if a relay is tried first. */
   onClose(reason: CloseReason, wasUp: boolean): CloseReason | undefined {
-    this.connection = undefined;
-    this.#timers.clear(this.#directTimeoutTimer);
-    this.#stopHedging();
-    if (!wasUp && this.isRelayed && reason.by === 'them') this.#relayPause.begin();
-    if (!wasUp && this.#tryRelay(reason)) return undefined;
-    this.isConnecting = this.redialsAtOnce;
-    this.redialsAtOnce = false;
+    const state = this.#state;
+    if (!('connection' in state) || (state.kind === 'dialing' && this.#tryContinue(state, reason))) return undefined;
+    const now_ms = this.#timers.now();
     this.lastFailure = wasUp || isNodeFull(reason) ? reason : (this.#directFailure ?? reason);
-    if (wasUp && this.#timers.now() - this.#upSince_ms >= STABLE_CONNECTION_MS) this.#backoff.reset();
-    const elapsed_ms = wasUp ? 0 : this.#timers.now() - this.#dialedAt_ms;
-    if (!this.#isClosed) this.#timers.set(this.#redialTimer, this.#backoff.nextDelayMs() - elapsed_ms);
+    if (state.kind === 'connected' && now_ms - state.since_ms >= STABLE_CONNECTION_MS) this.#backoff.reset();
+    if (state.next === 'stopped') this.#state = { kind: 'stopped' };
+    else this.#wait(state.next, state.kind === 'dialing' ? now_ms - state.dialedAt_ms : 0);
     return this.lastFailure;
+  }
+
+  /** Continues the attempt through a relay after its connection has closed. Returns false if the attempt has ended. */
+  #tryContinue(attempt: Attempt, reason: CloseReason): boolean {
+    this.#timers.clear(this.#directTimeoutTimer);
+    this.#stopHedging(attempt);
+    if (this.isRelayed && reason.by === 'them') this.#relayPause.begin();
+    if (attempt.next === 'stopped' || !this.#tryRouteThroughRelay(reason)) return false;
+    attempt.openedAt_ms = this.#timers.now();
+    attempt.connection = this.#openConnection();
+    return true;
   }
 
   /** Restarts an attempt in progress, but keeps an established connection. */
   setAddress(address: string): void {
     this.address = address;
     this.#directPause.reset();
-    if (!this.#link.isUp && this.connection !== undefined) this.#restartAttempt();
+    if (this.#state.kind === 'dialing') this.#restart(this.#state);
   }
 
-  /** If the link is relayed, its relay is from now on tried after all others. */
-  abandonRelay(): void {
+  /** Closes the connection. If the link is relayed, its relay is from now on tried after all others. */
+  leavePath(reason: string, nextPath: 'any' | 'relay'): void {
+    this.reroutingEnd_ms = this.#timers.now() + REROUTE_MS;
+    this.#skipsDirectAttempt = nextPath === 'relay';
     if (this.isRelayed) this.#relays.abandon(this.route.address);
+    this.#link.drop(reason);
+  }
+
+  /** The link `isConnecting` as soon as its connection closes, so that requests wait instead of failing. */
+  returnToDirectPath(): void {
+    this.reroutingEnd_ms = this.#timers.now() + REROUTE_MS;
+    if (this.#state.kind === 'connected' && this.#state.next === 'backoff') this.#state.next = 'redialing';
+    this.#link.drop('reconnecting because the direct path works again');
+    this.connect();
   }
 
   /** Prevents further attempts. The link closes the current connection. */
   stop(): void {
-    this.#isClosed = true;
-    this.#secretRefresh?.cancel();
+    const state = this.#state;
+    if (state.kind === 'refreshing') state.wait?.cancel();
+    if ('connection' in state) state.next = 'stopped';
+    else this.#state = { kind: 'stopped' };
     this.#timers.clear(this.#redialTimer);
   }
 }

@@ -9,21 +9,15 @@ import { type CloseReason, type Connection, type ConnectionHandlers, dial } from
 import type { MessageOf, WireMessage } from '../../wire/messages.js';
 import { Dialer, type DialOwner, type DialRoute } from './dialer.js';
 import { DirectPathMonitor } from './direct-path-monitor.js';
-import { type PathTest, PathTester, PONG_TIMEOUT_MS_MIN } from './path-tester.js';
+import { type PathTest, PathTester } from './path-tester.js';
 import { type FlowName, type GateHost, RequestGate } from './request-gate.js';
 import { RequestTable } from './request-table.js';
-import { SilenceDetector } from './silence-detector.js';
+import { IDLE_CHECK_INTERVAL_MS, SilenceDetector } from './silence-detector.js';
 
 /** During an election, the only node that still reports a leader can be the leader that has failed. */
 const ELECTION_GRACE_MS = 1000;
-const IDLE_CHECK_INTERVAL_MS = 1000;
-/** A connection is dropped after this many checks in a row find it idle. A ping follows the first. */
-const IDLE_CHECKS_MAX = 3;
-const SLOW_LINK_IDLE_CHECKS_MAX = 10;
 /** If an idle check runs this late, this process was paused, so the silence does not count against the node. */
 const PAUSE_THRESHOLD_MS = 500;
-/** After a stall, a link to a living node is up again within this time, directly or through a relay. */
-const REROUTE_MS = 1000;
 
 /** Above this many unsent bytes, new requests wait, because a node disconnects a client that buffers too much. */
 const SEND_BUFFER_BYTES_MAX = LIMITS.outgoing_bytes_pause;
@@ -77,6 +71,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   /** The node id, or '' until the node's welcome or a member list provides it. */
   node: string;
   readonly isSeed: boolean;
+  readonly dialer: Readonly<Dialer>;
   cluster = '';
   /** The ID of the node's data directory, from the last welcome. '' before the first welcome. */
   incarnation = '';
@@ -90,7 +85,6 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   entryVersion = 0;
   readonly #timers: TimerHeap;
   readonly #owner: LinkOwner;
-  readonly #dialer: Dialer;
   readonly #directPath: DirectPathMonitor;
   readonly #idleTimer = new CallbackTimer(() => this.#checkIdle());
   readonly #requests = new RequestTable<LinkRequest>();
@@ -108,12 +102,6 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   #isClosed = false;
   #lacksCoordinator: boolean | undefined;
   #electionGraceEnd_ms = Number.NEGATIVE_INFINITY;
-  #hasNewMessage = false;
-  /** True if the node has shown since the last idle check that it receives, as a pushed message does not. */
-  #hasNewResponse = false;
-  /** Bytes received as of the last idle check. Part of a long message also shows that the node is alive. */
-  #receivedBytes = 0;
-  #idleChecks = 0;
 
   constructor(
     env: Env,
@@ -126,7 +114,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.#owner = owner;
     this.node = options.node;
     this.isSeed = options.isSeed;
-    this.#dialer = new Dialer(env, timers, owner, this, address);
+    this.dialer = new Dialer(env, timers, owner, this, address);
     this.#directPath = new DirectPathMonitor(env, timers, {
       dial: (handlers) => dial(env, this.address, owner.buildHello(''), handlers),
       isSameNode: ({ id, incarnation }) => id === this.node && incarnation === this.incarnation,
@@ -135,21 +123,16 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   }
 
   get address(): string {
-    return this.#dialer.address;
-  }
-
-  /** True from the start of a connection attempt until it succeeds, fails or is overdue. */
-  get isConnecting(): boolean {
-    return this.#dialer.isConnecting;
+    return this.dialer.address;
   }
 
   /** Why the last connection failed or closed, or undefined after a successful handshake. */
   get lastFailure(): CloseReason | undefined {
-    return this.#dialer.lastFailure;
+    return this.dialer.lastFailure;
   }
 
   get #connection(): Connection | undefined {
-    return this.#dialer.connection;
+    return this.dialer.connection;
   }
 
   get isUp(): boolean {
@@ -173,18 +156,15 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
 
   /** The duration of the fastest handshake, or 0 before the first. */
   get handshake_ms(): number {
-    return this.#dialer.bestHandshake_ms ?? 0;
+    return this.dialer.bestHandshake_ms ?? 0;
   }
 
   get isRelayed(): boolean {
-    return this.#dialer.isRelayed;
+    return this.dialer.isRelayed;
   }
 
-  /** True if the node has sent nothing since a ping whose response is overdue. */
   get isSilent(): boolean {
-    if (this.#silence?.isSilent === true) return true;
-    // Without a query in flight, only the first idle check pings.
-    return this.#idleChecks > 1 && !this.isSlow && this.#connection?.receivedBytes === this.#receivedBytes;
+    return this.#silence?.isSilent === true;
   }
 
   /** True while requests wait for the result of a test of the direct path. */
@@ -194,42 +174,18 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
 
   /** True if the link has just left a path, so that its requests may soon reach the same node on another. */
   get isRerouting(): boolean {
-    return !this.#isUp && this.#timers.now() < this.#dialer.reroutingEnd_ms;
-  }
-
-  /** The address of the relay that the link would try first, or '' if there is none. */
-  get preferredRelay(): string {
-    return this.#dialer.preferredRelay;
+    return !this.#isUp && this.#timers.now() < this.dialer.reroutingEnd_ms;
   }
 
   get dialRoute(): DialRoute {
-    return this.#dialer.route;
-  }
-
-  connect(): void {
-    this.#dialer.connect();
-  }
-
-  /** Skips the backoff, because other nodes report that the member leads a Raft group. */
-  reconnectNow(): void {
-    this.#dialer.reconnectNow();
-  }
-
-  /** Called when a node that has reported the member as down has contact with it again. */
-  onMemberReturned(): void {
-    this.#dialer.onMemberReturned();
-  }
-
-  /** Called when a request can be served only by this link's member. */
-  demand(): void {
-    this.#dialer.demand();
+    return this.dialer.route;
   }
 
   /** Updates the member's address. A direct connection stays open, and a relayed one closes once it is idle. */
   setAddress(address: string): void {
     if (address === this.address) return;
     if (this.#isUp && this.isRelayed) this.isHandshakeStale = true;
-    this.#dialer.setAddress(address);
+    this.dialer.setAddress(address);
   }
 
   /** How often the current connection has flushed messages to the operating system. */
@@ -274,7 +230,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
    */
   testSuspectPath(): void {
     if (!this.#isUp || this.isRelayed || this.#isProbing || !this.#isPathSuspect) return;
-    if (this.preferredRelay !== '') this.#pathTester?.start('large packets');
+    if (this.dialer.preferredRelay !== '') this.#pathTester?.start('large packets');
   }
 
   #onPathTestPassed(test: PathTest): void {
@@ -283,7 +239,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   }
 
   #onPathTestFailed(test: PathTest): void {
-    if (test === 'large packets') this.changeToRelay('the direct connection does not carry large packets');
+    if (test === 'large packets') this.leavePath('the direct connection does not carry large packets', 'relay');
     else this.drop('the node did not respond after this process was paused');
   }
 
@@ -292,28 +248,17 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.testSuspectPath();
   }
 
-  /** Closes the connection, and reconnects through the preferred relay. */
-  changeToRelay(reason: string): void {
-    this.#dialer.skipsDirectAttempt = true;
-    this.#leavePath(reason);
-  }
-
   /** The requests in flight are resent as after any reconnect. A slow transfer would have to start again. */
   #tryReturnToDirectPath(): boolean {
     if (this.isSlow || !this.#requests.every(({ failsIfLost }) => failsIfLost !== true)) return false;
-    this.#dialer.reroutingEnd_ms = this.#timers.now() + REROUTE_MS;
     this.#isPathSuspect = false;
-    this.#dialer.redialsAtOnce = true;
-    this.drop('reconnecting because the direct path works again');
-    this.connect();
+    this.dialer.returnToDirectPath();
     return true;
   }
 
-  #leavePath(reason: string): void {
-    this.#dialer.reroutingEnd_ms = this.#timers.now() + REROUTE_MS;
+  leavePath(reason: string, nextPath: 'any' | 'relay'): void {
     this.#isPathSuspect = true;
-    this.#dialer.abandonRelay();
-    this.drop(reason);
+    this.dialer.leavePath(reason, nextPath);
   }
 
   /**
@@ -376,7 +321,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   /** Flushes queued messages and closes the link permanently. Requests in flight are reported as lost. */
   stop(): void {
     this.#isClosed = true;
-    this.#dialer.stop();
+    this.dialer.stop();
     const connection = this.#connection;
     // Flush first, so that queued requests count as sent and are not also retried on another node.
     connection?.flush();
@@ -388,7 +333,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   retire(): void {
     this.#isClosed = true;
     this.#isUp = false;
-    this.#dialer.stop();
+    this.dialer.stop();
     this.#directPath.stop();
     this.flush();
     const { flushCount } = this;
@@ -401,21 +346,17 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     if (this.#requests.size === 0) this.stop();
   }
 
-  /** From here on, the public methods are callbacks that only the link's `Connection` calls. */
-  onReady(connection: Connection, welcome: MessageOf<'welcome'>): void {
-    if (!this.#dialer.acceptAttempt(connection)) return;
+  #checkWelcome(welcome: MessageOf<'welcome'>): ConcordError | undefined {
     // A seed address can lead to any node. A member's address leads to another member after the address was reused.
     const mustMatch = this.isRelayed || (!this.isSeed && this.#owner.connectedLink(welcome.id) !== undefined);
-    if (mustMatch && welcome.id !== this.node) {
-      connection.refuse('WRONG_NODE', `expected node ${this.node}, but reached node ${welcome.id}`);
-      return;
-    }
-    const rejection = this.#owner.checkWelcome(welcome);
-    if (rejection !== undefined) {
-      connection.refuse(rejection.code, rejection.message);
-      return;
-    }
-    const handshake_ms = this.#dialer.onConnected();
+    if (!mustMatch || welcome.id === this.node) return this.#owner.checkWelcome(welcome);
+    return new ConcordError('WRONG_NODE', `expected node ${this.node}, but reached node ${welcome.id}`);
+  }
+
+  /** From here on, the public methods are callbacks that only the link's `Connection` calls. */
+  onReady(connection: Connection, welcome: MessageOf<'welcome'>): void {
+    const handshake_ms = this.dialer.onWelcome(connection, () => this.#checkWelcome(welcome));
+    if (handshake_ms === undefined) return;
     this.cluster = welcome.cluster;
     this.incarnation = welcome.incarnation;
     this.isHandshakeStale = false;
@@ -427,21 +368,15 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
       onPassed: (test) => this.#onPathTestPassed(test),
       onFailed: (test) => this.#onPathTestFailed(test),
     });
-    this.#silence = new SilenceDetector(this.#timers, {
-      receivedBytes: () => connection.receivedBytes,
-      ping: () => {
-        this.send({ kind: 'ping', correlation: 0 });
-        this.#owner.onLinkQuiet(this);
-        return Math.max(PONG_TIMEOUT_MS_MIN, this.handshake_ms);
-      },
+    this.#silence = new SilenceDetector(this.#timers, connection, this.handshake_ms, {
+      awaitsResponse: () => this.#isProbing || !this.#hasOnlySubscriptions,
+      ping: () => this.send({ kind: 'ping', correlation: 0 }),
+      onQuiet: () => this.#owner.onLinkQuiet(this),
       onSilent: () => this.#owner.onLinkSilent(this),
     });
     this.instanceId = welcome.features.find((feature) => feature.startsWith('life:')) ?? '';
     this.isStopping = false;
     this.#isUp = true;
-    this.#idleChecks = 0;
-    this.#hasNewMessage = true;
-    this.#hasNewResponse = true;
     this.#timers.setAligned(this.#idleTimer, IDLE_CHECK_INTERVAL_MS);
     this.#isPathSuspect ||= this.#owner.isRelayedElsewhere(this.node);
     this.testSuspectPath();
@@ -453,18 +388,18 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
 
   onWelcomeLate(connection: Connection, reason: CloseReason): void {
     if (connection !== this.#connection) return;
-    this.#owner.onLinkDown(this, false, this.#dialer.onWelcomeLate(reason));
+    this.#owner.onLinkDown(this, false, this.dialer.onWelcomeLate(reason));
   }
 
   onMessage(connection: Connection, message: WireMessage): void {
     if (connection !== this.#connection) return;
-    this.#hasNewMessage = true;
+    this.#silence?.onMessage();
     switch (message.kind) {
       case 'reply':
       case 'failure':
       case 'pending':
       case 'answer': {
-        this.#hasNewResponse = true;
+        this.#silence?.onResponse();
         if (message.kind === 'failure' && message.code === 'STOPPING') this.isStopping = true;
         this.#gate?.onResponse(message.correlation);
         this.#take(message.correlation)?.onResponse(message, this);
@@ -482,7 +417,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
         this.#gate?.onCapacity(message.share, message.reserved);
         return;
       case 'pong':
-        this.#hasNewResponse = true;
+        this.#silence?.onResponse();
         this.#pathTester?.onPong(message.correlation);
         return;
       case 'leaders':
@@ -510,7 +445,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.#pathTester = undefined;
     this.#directPath.stop();
     const wasUp = this.#isUp;
-    const failure = this.#dialer.onClose(reason, wasUp);
+    const failure = this.dialer.onClose(reason, wasUp);
     if (failure === undefined) return;
     this.#isUp = false;
     this.#timers.clear(this.#idleTimer);
@@ -518,37 +453,21 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.#owner.onLinkDown(this, wasUp, failure);
   }
 
-  /** Detects an unresponsive node. A paused node keeps its connections open but sends nothing. */
+  get #hasOnlySubscriptions(): boolean {
+    return this.#requests.every((request) => request.onPage !== undefined);
+  }
+
   #checkIdle(): void {
     // Subscriptions may never end, and they resume on the next connection.
-    if (this.isHandshakeStale && this.#requests.every((request) => request.onPage !== undefined)) {
+    if (this.isHandshakeStale && this.#hasOnlySubscriptions) {
       this.drop('reconnecting to refresh the cluster information');
       return;
     }
     this.#probeIfPaused();
     const wasPaused = this.#timers.now() - this.#idleTimer.at_ms > PAUSE_THRESHOLD_MS;
-    const receivedBytes = this.#connection?.receivedBytes ?? 0;
-    const newBytes = receivedBytes - this.#receivedBytes;
-    if ((this.#hasNewMessage || newBytes !== 0) && !this.#hasOnlyPushes(newBytes)) this.#idleChecks = 0;
-    else if (!wasPaused) this.#idleChecks++;
-    this.#hasNewMessage = false;
-    this.#hasNewResponse = false;
-    this.#receivedBytes = receivedBytes;
-    if (this.#idleChecks >= (this.isSlow ? SLOW_LINK_IDLE_CHECKS_MAX : IDLE_CHECKS_MAX)) {
-      this.#leavePath(`the node was unresponsive for ${(this.#idleChecks * IDLE_CHECK_INTERVAL_MS) / 1000} s`);
-      return;
-    }
-    if (this.#idleChecks === 1 || wasPaused) this.send({ kind: 'ping', correlation: 0 });
-    this.#timers.setAligned(this.#idleTimer, IDLE_CHECK_INTERVAL_MS);
-  }
-
-  /**
-   * True if requests wait, and the node has only pushed messages, which it also does if nothing reaches it. A response
-   * can be queued behind a large message or behind many pushed bytes, so both count as progress.
-   */
-  #hasOnlyPushes(newBytes: number): boolean {
-    if (this.#hasNewResponse || !this.#hasNewMessage || this.isSlow || newBytes > LIMITS.light_bytes_max) return false;
-    return this.#isProbing || !this.#requests.every((request) => request.onPage !== undefined);
+    const failure = this.#silence?.checkIdle(wasPaused);
+    if (failure === undefined) this.#timers.setAligned(this.#idleTimer, IDLE_CHECK_INTERVAL_MS);
+    else this.leavePath(failure, 'any');
   }
 }
 

@@ -193,17 +193,17 @@ export class LinkPool implements LinkOwner {
 
   /** True if an attempt to connect to the node is in progress, so that the node cannot be called unreachable yet. */
   isConnectingTo(node: string): boolean {
-    return node !== '' && this.#links.some((link) => link.isConnecting && link.node === node);
+    return node !== '' && this.#links.some((link) => link.dialer.isConnecting && link.node === node);
   }
 
   /** Called for a request that only `node` can serve. The client then dials it even if the others report it as down. */
   demand(node: string): void {
-    if (node !== '') for (const link of this.#links) if (link.node === node && !link.isUp) link.demand();
+    if (node !== '') for (const link of this.#links) if (link.node === node && !link.isUp) link.dialer.demand();
   }
 
   /** Called for a command that any node can route. If none is connected, one link dials as urgently as for `demand`. */
   demandAny(): void {
-    if (!this.#links.some(({ isUp }) => isUp)) this.#links.find(({ isConnecting }) => isConnecting)?.demand();
+    if (!this.#links.some(({ isUp }) => isUp)) this.#links.find(({ dialer }) => dialer.isConnecting)?.dialer.demand();
   }
 
   needFor(node: string): MemberNeed {
@@ -342,7 +342,7 @@ export class LinkPool implements LinkOwner {
       .flatMap((link) => [
         { address: link.address, to: '' },
         // A member that is down can return and lead while the event loop is blocked, and cannot update the routes.
-        { address: link.preferredRelay || (this.#listAllRelays(link.node)[0] ?? ''), to: link.node },
+        { address: link.dialer.preferredRelay || (this.#listAllRelays(link.node)[0] ?? ''), to: link.node },
       ]);
     return [...connected.map(({ dialRoute }) => dialRoute), ...others]
       .filter(({ address }) => address !== '')
@@ -506,7 +506,7 @@ export class LinkPool implements LinkOwner {
       const relays = this.#relaysTo(link.node);
       const current = relays.find(({ dialRoute }) => dialRoute.address === link.dialRoute.address);
       if (current !== undefined && this.isAvoided(current.node) && relays.some((other) => this.#rankOf(other) === 0))
-        link.changeToRelay(`the relay ${current.node} is slow or drained`);
+        link.leavePath(`the relay ${current.node} is slow or drained`, 'relay');
     }
     this.#notifyLinksChanged();
   }
@@ -514,7 +514,7 @@ export class LinkPool implements LinkOwner {
   #applyDownMembers(reporter: Link, down: readonly string[]): void {
     const missing = this.#links.filter(({ isUp, node }) => !isUp && this.reportedStateOf(node) === 'down');
     this.#downMembersByLink.set(reporter, down);
-    for (const link of missing) if (!down.includes(link.node)) link.onMemberReturned();
+    for (const link of missing) if (!down.includes(link.node)) link.dialer.onMemberReturned();
   }
 
   /** A lease outlasts a blocked event loop, whose acks must not wait for a probe, but not a frozen process. */
@@ -652,7 +652,7 @@ export class LinkPool implements LinkOwner {
       if (group === COORDINATION_GROUP) link.recordCoordinator(leader);
       if (!this.#leaders.recordLeader(group, term, leader, link.node)) continue;
       changed.push(group);
-      if (leader !== '') this.#links.find((candidate) => candidate.node === leader)?.reconnectNow();
+      if (leader !== '') this.#links.find((candidate) => candidate.node === leader)?.dialer.reconnectNow();
     }
     return changed;
   }
@@ -699,7 +699,7 @@ export class LinkPool implements LinkOwner {
     if (this.#isClosed || this.#links.length >= LINKS_MAX) return;
     const link = new Link(this.#env, this.#timers, this, address, options);
     this.#links.push(link);
-    link.connect();
+    link.dialer.connect();
   }
 }
 

@@ -14,7 +14,7 @@ describe('a link to a node', () => {
     let probesDue = 0;
     patch(links, { onLinkUp: () => true, onPush() {}, needsProbeAfter: () => probesDue-- > 0 });
     const link = new Link(env, timers, links, address, { node: '', isSeed: true });
-    link.connect();
+    link.dialer.connect();
     await env.until(() => link.isUp);
 
     const inFlight = Array.from({ length: LIMITS.requests_max }, () =>

@@ -7,7 +7,8 @@ import { stub } from '../../../../support/stub.js';
 
 describe('SilenceDetector', () => {
   it('gives the response to a ping a grace period after every stall of the client', () => {
-    let [now_ms, receivedBytes, silences] = [0, 0, 0];
+    let [now_ms, silences] = [0, 0];
+    const connection = { receivedBytes: 0 };
     let wake = () => {};
     const scheduler = stub<Scheduler>({
       now: () => now_ms,
@@ -21,13 +22,14 @@ describe('SilenceDetector', () => {
       now_ms += 2000;
       wake();
     };
-    const detector = new SilenceDetector(new TimerHeap(scheduler), {
-      receivedBytes: () => receivedBytes,
-      ping: () => 100,
+    const detector = new SilenceDetector(new TimerHeap(scheduler), stub(connection), 0, {
+      awaitsResponse: () => true,
+      ping() {},
+      onQuiet() {},
       onSilent: () => silences++,
     });
     for (let i = 0; i < 3; i++) {
-      receivedBytes++;
+      connection.receivedBytes++;
       detector.ping();
       stall();
     }
