@@ -74,9 +74,9 @@ export interface DialRoute {
 class Attempt {
   readonly kind = 'dialing';
   readonly dialedAt_ms: number;
+  readonly isRestartable: boolean;
   connection: Connection;
   openedAt_ms: number;
-  isRestartable = true;
   isOverdue = false;
   hedge: { readonly connection: Connection; readonly route: DialRoute } | undefined;
   hedgeCount = 0;
@@ -86,10 +86,11 @@ class Attempt {
   isHedgeDeferred = false;
   next: 'backoff' | 'stopped' = 'backoff';
 
-  constructor(now_ms: number, connection: Connection) {
+  constructor(now_ms: number, connection: Connection, isRestartable: boolean) {
     this.dialedAt_ms = now_ms;
     this.openedAt_ms = now_ms;
     this.connection = connection;
+    this.isRestartable = isRestartable;
   }
 }
 
@@ -217,7 +218,7 @@ export class Dialer {
     if (this.#state.kind === 'dialing') this.reconnectNow();
   }
 
-  connect(): void {
+  connect(isRestartable = true): void {
     const { kind } = this.#state;
     if (kind !== 'backoff' && kind !== 'postponed' && kind !== 'redialing') return;
     this.#timers.clear(this.#redialTimer);
@@ -225,7 +226,7 @@ export class Dialer {
     this.#state = state;
     const onRefreshed = (error: Error | null) => {
       if (this.#state !== state) return;
-      if (error === null) this.#dial();
+      if (error === null) this.#dial(isRestartable);
       else this.#wait('backoff');
     };
     const source = this.#env.network.identity?.source;
@@ -233,14 +234,14 @@ export class Dialer {
     else state.wait = source.refresh(onRefreshed);
   }
 
-  #dial(): void {
+  #dial(isRestartable: boolean): void {
     this.#directFailure = undefined;
     this.#directPause.begin();
     this.#relays.onDialStarted();
     const failure = this.#skipsDirectAttempt ? this.lastFailure : undefined;
     this.#skipsDirectAttempt = false;
     if (failure === undefined || !this.#tryRouteThroughRelay(failure)) this.route = { address: this.address, to: '' };
-    this.#state = new Attempt(this.#timers.now(), this.#openConnection());
+    this.#state = new Attempt(this.#timers.now(), this.#openConnection(), isRestartable);
     if (!this.isRelayed) this.#scheduleDirectCheck();
   }
 
@@ -283,9 +284,7 @@ export class Dialer {
     if (attempt.isHedgeDeferred) this.#startHedge();
     const isLost = attempt.connection.isConnecting && !attempt.connection.isAwaitingWelcome;
     const isStalled = this.#timers.now() >= attempt.dialedAt_ms + CONNECT_STALLED_MS;
-    if (!isLost || !isStalled || !attempt.isRestartable || this.isRelayed) return;
-    this.#restart(attempt);
-    if (this.#state.kind === 'dialing') this.#state.isRestartable = false;
+    if (isLost && isStalled && attempt.isRestartable && !this.isRelayed) this.#restart(attempt, false);
   }
 
   /** Chooses a relay after the direct connection has failed. Returns false if there is no relay to try. */
@@ -362,12 +361,12 @@ export class Dialer {
     else this.#directFailure ??= { by: 'us', error: null, message: 'no response' };
   }
 
-  #restart(attempt: Attempt): void {
+  #restart(attempt: Attempt, isRestartable = true): void {
     this.#state = { kind: attempt.next };
     this.#stopHedging(attempt);
     this.#timers.clear(this.#directTimeoutTimer);
     attempt.connection.destroy();
-    this.connect();
+    this.connect(isRestartable);
   }
 
   /**

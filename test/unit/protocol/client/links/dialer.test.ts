@@ -102,6 +102,17 @@ describe('Dialer', () => {
     await env.until(() => link.isUp);
   });
 
+  it('restarts a lost attempt only once if an async function returns the secret', async () => {
+    const pending = makeSecretAsync();
+    directPath = 'lost';
+    for (let i = 0; i < 4; i++) {
+      link.dialer.reconnectNow();
+      for (const finish of pending) finish(null);
+      await env.pass(200);
+    }
+    expect(dials).to.have.length(2);
+  });
+
   it('continues an attempt through a relay without reporting a failure', async () => {
     [directPath, relays] = ['lost', [RELAY]];
     await connect();
