@@ -70,6 +70,12 @@ export interface DialRoute {
   readonly to: string;
 }
 
+interface Hedge {
+  readonly connection: Connection;
+  readonly route: DialRoute;
+  readonly openedAt_ms: number;
+}
+
 /** A connection attempt. It keeps its state when it continues through a relay or with its hedged attempt. */
 class Attempt {
   readonly kind = 'dialing';
@@ -78,7 +84,7 @@ class Attempt {
   connection: Connection;
   openedAt_ms: number;
   isOverdue = false;
-  hedge: { readonly connection: Connection; readonly route: DialRoute } | undefined;
+  hedge: Hedge | undefined;
   hedgeCount = 0;
   hasHedged = false;
   hedgeBackoffEnd_ms = 0;
@@ -314,7 +320,7 @@ export class Dialer {
     if (attempt.kind !== 'dialing') return;
     const { hedge } = attempt;
     if (!this.#isQueuedAtNode && hedge?.route.to === '' && hedge.connection.isAwaitingWelcome)
-      this.#promoteHedge(attempt, hedge.connection, hedge.route);
+      this.#promoteHedge(attempt, hedge);
     this.#timers.set(this.#hedgeTimer, HEDGE_INTERVAL_MS);
     // Each attempt that reaches a slow node costs it a loop iteration, and delays the clients behind it in its queue.
     const now_ms = this.#timers.now();
@@ -341,7 +347,8 @@ export class Dialer {
     if (isPatient && relay === '' && !mayBeBalanced && !isUrgent) return;
     attempt.hasHedged = true;
     attempt.hedge?.connection.destroy();
-    attempt.hedge = { connection: dial(this.#env, route.address, this.#owner.buildHello(route.to), this.#link), route };
+    const connection = dial(this.#env, route.address, this.#owner.buildHello(route.to), this.#link);
+    attempt.hedge = { connection, route, openedAt_ms: now_ms };
   }
 
   #stopHedging(attempt: Attempt): void {
@@ -352,10 +359,11 @@ export class Dialer {
   }
 
   /** Replaces the original connection attempt with the hedged attempt, which has got further. */
-  #promoteHedge(attempt: Attempt, connection: Connection, route: DialRoute): void {
+  #promoteHedge(attempt: Attempt, { connection, route, openedAt_ms }: Hedge): void {
     attempt.hedge = undefined;
     attempt.connection.destroy();
     attempt.connection = connection;
+    attempt.openedAt_ms = openedAt_ms;
     this.route = route;
     if (route.to === '') this.#directFailure = undefined;
     else this.#directFailure ??= { by: 'us', error: null, message: 'no response' };
@@ -376,7 +384,7 @@ export class Dialer {
   onWelcome(connection: Connection, check: () => ConcordError | undefined): number | undefined {
     const attempt = this.#state;
     if (attempt.kind !== 'dialing') return undefined;
-    if (connection === attempt.hedge?.connection) this.#promoteHedge(attempt, connection, attempt.hedge.route);
+    if (connection === attempt.hedge?.connection) this.#promoteHedge(attempt, attempt.hedge);
     if (connection !== attempt.connection) return undefined;
     this.#stopHedging(attempt);
     // The node may have become ready just after the direct connection failed. The link would stay relayed for a minute.

@@ -119,6 +119,15 @@ describe('Dialer', () => {
     expect([dials.at(-1), link.isRelayed, connectingAtFailures]).to.deep.equal(['relay', true, []]);
   });
 
+  it('measures the handshake of a hedged attempt from the start of that attempt', async () => {
+    directPath = 'lost';
+    link.dialer.connect();
+    directPath = 'working';
+    await env.until(() => link.isUp);
+    const roundTrips = Math.round(link.handshake_ms / (2 * env.latency_ms));
+    expect([dials.length, roundTrips]).to.deep.equal([2, 2]);
+  });
+
   it('reports an overdue attempt as failed, but still accepts its welcome', async () => {
     node.stop();
     link.dialer.connect();
