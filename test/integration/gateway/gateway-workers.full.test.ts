@@ -74,11 +74,20 @@ describe('workers of the HTTP gateway', function () {
     expect(await post('partly', 'ack/bulk', { receipts: [receipts[1]] })).to.deep.include({ definite: true, details });
   });
 
-  it('completes no job if a bulk ack is empty, too long or has a receipt of another queue', async () => {
+  it('completes no job if a bulk ack is too long or has a receipt of another queue', async () => {
     const [receipt] = await takeReceipts('refused', 1);
-    for (const receipts of [[], Array(1001).fill(receipt), [receipt, 's0.other.1.1']])
+    for (const receipts of [Array(1001).fill(receipt), [receipt, 's0.other.1.1']])
       expect(await post('refused', 'ack/bulk', { receipts })).to.include({ status: 400, definite: true });
     expect(await http.json('GET /queues/refused/counts')).to.include({ taken: 1 });
+  });
+
+  it('names the position of a malformed receipt in a bulk ack', async () => {
+    const [receipt] = await takeReceipts('malformed', 1);
+    expect(JSON.stringify(await post('malformed', 'ack/bulk', { receipts: [receipt, 'x'] }))).to.contain('receipts.1');
+  });
+
+  it('accepts a bulk ack of the empty response of an idle queue', async () => {
+    expect(await post('empty', 'ack/bulk', { receipts: [] })).to.deep.equal({ jobs: [] });
   });
 
   it("logs no entry per poll of a queue's only worker", async () => {

@@ -51,10 +51,12 @@ const EXTEND_HELP = 'the new visibility timeout (default: 0, the timeout of cons
 const example = { receipt: 's1.mail.1.1' };
 const ACKED = z.object({ late: z.boolean().describe('True if the job had already ended or returned to its queue.') });
 
-function parseDelivery({ name, body }: Pick<RouteCall<unknown, { receipt: string }>, 'name' | 'body'>): DeliveryKey {
+type ReceiptCall = Pick<RouteCall<unknown, { receipt: string }>, 'name' | 'body'>;
+
+function parseDelivery({ name, body }: ReceiptCall, field = 'receipt'): DeliveryKey {
   const receipt = parseReceipt(body.receipt);
   if (receipt?.queue !== name)
-    throw badRequest(`\`receipt\` is not a receipt of queue ${name}: pass the one that consume returned`);
+    throw badRequest(`\`${field}\` is not a receipt of queue ${name}: pass the one that consume returned`);
   return [receipt.id, receipt.delivery];
 }
 
@@ -180,14 +182,15 @@ export const WORKER_ROUTES = [
     id: 'ackJobs',
     method: 'POST',
     path: '/queues/{name}/ack/bulk',
-    summary: 'Complete several jobs, without results',
+    summary: 'Complete several jobs; if a receipt is stale, the others still complete',
     headers: FENCE_HEADER,
-    body: { receipts: bulkList(z.array(RECEIPT).min(1)) },
+    body: { receipts: bulkList(z.array(RECEIPT)) },
     example: { receipts: [example.receipt] },
-    result: z.object({ jobs: z.array(ACKED) }),
+    result: z.object({ jobs: z.array(ACKED).describe('One item for each receipt, in the order of the request.') }),
     async run(call) {
       const { name, body } = call;
-      const keys = body.receipts.map((receipt) => parseDelivery({ name, body: { receipt } }));
+      const keys = body.receipts.map((receipt, i) => parseDelivery({ name, body: { receipt } }, `receipts.${i}`));
+      if (keys.length === 0) return { jobs: [] };
       const { statuses } = await send(call, ack(keys));
       const errors = keys.map((key, i) => toAckError(name, key, statuses[i]));
       const first = errors.find((error) => error !== undefined);
