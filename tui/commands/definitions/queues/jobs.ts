@@ -128,7 +128,7 @@ export const JOB_COMMANDS = {
             queue,
             id,
             state: await changeJob(handle, id, action, delay ?? 0, changeOptions).catch((error) =>
-              rethrowWithFlag(error, queue),
+              flags.completed ? Promise.reject(error) : rethrowWithFlag(error, queue),
             ),
           };
         // The screen would show only the start of a chunked value.

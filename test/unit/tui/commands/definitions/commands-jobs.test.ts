@@ -114,6 +114,16 @@ describe('job commands', () => {
     expect(error?.hint).to.contain('`completed q`');
   });
 
+  it('does not suggest listing the completed jobs if --completed is already set', async () => {
+    const { error } = await run('job q 1 retry --completed', {
+      'queue.rerun': () => {
+        throw new ConcordError('WRONG_STATE', 'its body was not retained', { details: { state: 'completed' } });
+      },
+    });
+    expect(error?.code).to.equal('WRONG_STATE');
+    expect(error?.hint ?? '').not.to.contain('`completed q`');
+  });
+
   it('recognizes a completed job by the details of the error, whatever its wording', async () => {
     const { error } = await run('job q 1 cancel --yes', {
       'queue.discard': () => {
