@@ -6,8 +6,9 @@
  * because its cache lines are all that the session holds. A command waits until the session is open.
  */
 
-import { createCacheConnection, submitCommand } from '../../protocol/client/cache/host.js';
+import { createCacheConnection } from '../../protocol/client/cache/host.js';
 import type { ClusterConnection } from '../../protocol/client/session/connection.js';
+import { submitCommand } from '../../protocol/client/session/internal-command.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import type { Env } from '../../protocol/platform/env.js';
 import { type ArgumentOf, OPERATIONS, type OperationName, type ResultOf } from '../../protocol/schema/operations.js';

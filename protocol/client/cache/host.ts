@@ -35,6 +35,7 @@ import type { CommandSpec } from '../session/calls/call.js';
 import { abandonedQueryError } from '../session/calls/call-errors.js';
 import type { HopTracer } from '../session/calls/hop-tracer.js';
 import { type ClientService, ClusterConnection } from '../session/connection.js';
+import { submitCommand } from '../session/internal-command.js';
 import type { Lane } from '../session/lanes/lane.js';
 import type { Wait } from '../session/lanes/wait-verifier.js';
 import type { Session } from '../session/session.js';
@@ -694,21 +695,6 @@ export function createCacheConnection(settings: CacheConnectionSettings, env: En
   const session = { clientId, ttl_ms: CACHE_SESSION_TTL_MS, follow: true, purpose: CACHE_SESSION_MARKER };
   // `timeout_ms` is unused: it applies only to application calls, and this connection makes none.
   return new ClusterConnection({ ...session, cluster, mainLinks, nodes: [], timeout_ms: CACHE_SESSION_TTL_MS }, env);
-}
-
-/** Runs a command with no timeout. `done` receives its result, or undefined if it failed. */
-export function submitCommand(
-  connection: ClusterConnection,
-  group: string,
-  command: Pick<CommandSpec, 'operation' | 'body' | 'mustRun' | 'isUrgent'>,
-  done: (value: unknown) => void,
-): void {
-  let result: unknown;
-  const toResult = ({ value }: { value: unknown }) => {
-    result = value;
-  };
-  const task: CommandSpec = { ...command, name: '', fence: '', toResult };
-  connection.lane(group).submitInternal(task, Number.POSITIVE_INFINITY, () => done(result));
 }
 
 /**

@@ -224,7 +224,11 @@ export class Dialer {
     if (this.#state.kind === 'dialing') this.reconnectNow();
   }
 
-  connect(isRestartable = true): void {
+  connect(): void {
+    this.#connect(true);
+  }
+
+  #connect(isRestartable: boolean): void {
     const { kind } = this.#state;
     if (kind !== 'backoff' && kind !== 'postponed' && kind !== 'redialing') return;
     this.#timers.clear(this.#redialTimer);
@@ -374,7 +378,7 @@ export class Dialer {
     this.#stopHedging(attempt);
     this.#timers.clear(this.#directTimeoutTimer);
     attempt.connection.destroy();
-    this.connect(isRestartable);
+    this.#connect(isRestartable);
   }
 
   /**
@@ -458,7 +462,7 @@ export class Dialer {
     this.#link.drop(reason);
   }
 
-  /** The link `isConnecting` as soon as its connection closes, so that requests wait instead of failing. */
+  /** Replaces a relayed connection by a direct one. `isConnecting` is true in between, so that requests wait. */
   returnToDirectPath(): void {
     this.reroutingEnd_ms = this.#timers.now() + REROUTE_MS;
     if (this.#state.kind === 'connected' && this.#state.next === 'backoff') this.#state.next = 'redialing';

@@ -256,6 +256,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     return true;
   }
 
+  /** Closes the connection. With the `nextPath` 'relay', the next attempt skips the direct path. */
   leavePath(reason: string, nextPath: 'any' | 'relay'): void {
     this.#isPathSuspect = true;
     this.dialer.leavePath(reason, nextPath);
@@ -369,7 +370,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
       onFailed: (test) => this.#onPathTestFailed(test),
     });
     this.#silence = new SilenceDetector(this.#timers, connection, this.handshake_ms, {
-      awaitsResponse: () => this.#isProbing || !this.#hasOnlySubscriptions,
+      isAwaitingResponse: () => this.#isProbing || !this.#hasOnlySubscriptions,
       ping: () => this.send({ kind: 'ping', correlation: 0 }),
       onQuiet: () => this.#owner.onLinkQuiet(this),
       onSilent: () => this.#owner.onLinkSilent(this),

@@ -16,7 +16,7 @@ const IDLE_CHECKS_MAX = 3;
 const SLOW_LINK_IDLE_CHECKS_MAX = 10;
 
 export interface SilenceHost {
-  awaitsResponse(): boolean;
+  isAwaitingResponse(): boolean;
   ping(): void;
   /** Called after each ping that is not part of an idle check. */
   onQuiet(): void;
@@ -91,7 +91,7 @@ export class SilenceDetector {
    */
   #hasProgressed(newBytes: number): boolean {
     if (this.#arrived !== 'pushes') return this.#arrived === 'response' || newBytes !== 0;
-    return this.#connection.isSlow || newBytes > LIMITS.light_bytes_max || !this.#host.awaitsResponse();
+    return this.#connection.isSlow || newBytes > LIMITS.light_bytes_max || !this.#host.isAwaitingResponse();
   }
 
   /** Counts a query that begins (1) or ends (-1). */

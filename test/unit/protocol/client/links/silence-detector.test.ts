@@ -23,7 +23,7 @@ describe('SilenceDetector', () => {
       wake();
     };
     const detector = new SilenceDetector(new TimerHeap(scheduler), stub(connection), 0, {
-      awaitsResponse: () => true,
+      isAwaitingResponse: () => true,
       ping() {},
       onQuiet() {},
       onSilent: () => silences++,
