@@ -43,8 +43,9 @@ const RELEASED_COLUMNS = {
   'sem s set 3': 'name limit free held',
   'write k 1': 'key version state durability',
   'cas k 1 2': 'key version',
+  'increment k': 'key value ttl',
   // The library's client takes a cache line only on a named node, and `lines` needs one to print its columns.
-  'increment k @n1': 'key value ttl',
+  'write k 4 @n1': 'key version state durability',
   cache:
     'node hits misses invalidations lines dirty backup lease evictable_bytes budget_bytes evicted loading load_waiters',
   lines: 'key group version states load',
