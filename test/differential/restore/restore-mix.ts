@@ -65,6 +65,15 @@ export function settle({ pair, sessionIdBound }: Snapshot): ShardDriver {
     for (const id of listAllIds(shard, queue))
       if (shard.send('queue.get', [id], queue)?.[8].some(([name, ms]) => name === 'expires_in_ms' && ms === 0))
         shard.send('queue.discard', [id], queue);
+  // An imported job that has reached its maximum age stays until the jobs that were listed before it have too.
+  const { retention } = shard.queues.lifecycle;
+  const date = shard.pair.machine.timeline.dateAt(shard.pair.time);
+  for (const queue of QUEUES)
+    for (const id of listAllIds(shard, queue)) {
+      const job = retention.lists.get(queue, id);
+      if (job?.state === 'completed' && retention.expiryOf(queue, job) <= date)
+        shard.send('queue.clean', [['id', id]], queue);
+    }
   shard.pass();
   const quarantines = keyPrefixOf('queues.returned');
   return new ShardDriver(
