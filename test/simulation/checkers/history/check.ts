@@ -7,7 +7,7 @@ import { groupByKey, HISTORY_LIMITS, type HistoryOperation } from './history.js'
 import type { SequentialModel } from './model.js';
 import { findLinearization, type SearchLimits } from './search.js';
 
-const DEFAULT_SEARCH_LIMITS: SearchLimits = { steps_max: 20_000_000, visited_max: 1_000_000 };
+const DEFAULT_SEARCH_LIMITS: SearchLimits = { steps_max: 200_000_000, visited_max: 1_000_000 };
 
 export interface LinearizabilityResult<Input, Output> {
   /** `ok` if a linearization exists, `violation` if none does, `undecided` if a search limit was reached first. */
