@@ -45,9 +45,10 @@ export async function runErasureEpisode(run: CheckedCluster, keep_ms: number): P
   const backup = await finishBackup();
   const usedAt = cluster.time.now();
   if (dice.happens(RESTORE_SHARE)) await checkRestore(cluster, backup, model);
-  await cluster.advance(Math.max(0, createdAt + EXPIRE_MS + POLL_INTERVAL_MS - cluster.time.now()));
+  const expiredAt = createdAt + EXPIRE_MS;
+  await cluster.advance(Math.max(0, expiredAt + POLL_INTERVAL_MS - cluster.time.now()));
   if (keep_ms > AWAITED_KEEP_MS_MAX) await eraseAtOnce(run, client, model);
-  else await awaitErasure(run, model, usedAt + ERASURE_GRACE_PERIODS_MAX * keep_ms + PASSES_MS_MAX);
+  else await awaitErasure(run, model, keep_ms, { usedAt, expiredAt });
   await cluster.result(checkFiles(run, client, model));
 }
 
@@ -167,10 +168,22 @@ async function eraseAtOnce(run: CheckedCluster, client: Cluster, model: ErasureM
   cluster.count('erased by compact --purge');
 }
 
-/** Searches the disk of each member as soon as that member reports no pending erasure. */
-async function awaitErasure({ cluster, members }: CheckedCluster, model: ErasureModel, end: number): Promise<void> {
+/**
+ * Searches the disk of each member as soon as that member reports no pending erasure, or the erasure is due. The bound
+ * for the purged bytes begins at their last use. The metric also waits for other chunks that became unused around the
+ * same time, so its bound begins no earlier than the expiry of the other files.
+ */
+async function awaitErasure(
+  { cluster, members }: CheckedCluster,
+  model: ErasureModel,
+  keep_ms: number,
+  { usedAt, expiredAt }: { readonly usedAt: number; readonly expiredAt: number },
+): Promise<void> {
+  const isOverdue = (since: number) => cluster.time.now() > since + ERASURE_GRACE_PERIODS_MAX * keep_ms + PASSES_MS_MAX;
   for (let pending = members; pending.length > 0;) {
-    if (cluster.time.now() > end) throw new InvariantViolation(`${pending} did not erase the purged files in time`);
+    if (isOverdue(usedAt)) for (const id of pending) searchDisk(cluster, id, model);
+    if (isOverdue(Math.max(usedAt, expiredAt)))
+      throw new InvariantViolation(`${pending} did not report the end of the erasure in time`);
     await cluster.advance(POLL_INTERVAL_MS);
     for (const id of pending) if (!isErasing(cluster, id)) searchDisk(cluster, id, model);
     pending = pending.filter((id) => isErasing(cluster, id));

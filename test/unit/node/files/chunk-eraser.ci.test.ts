@@ -243,6 +243,21 @@ describe('the erasure of purged contents', () => {
     expect(Number(node.store.locate(hashOf('kept'))?.file)).to.be.at.most(1 + 4 * 3);
   });
 
+  it('erases a purged chunk in time, while the metric waits for an upload that was removed soon afterwards', () => {
+    node.tick_ms = KEEP_MS / 8;
+    node.put(SECRET);
+    node.purge(SECRET);
+    node.time.advance(3 * MINUTE_MS);
+    node.eraser.onChunkArrived(hashOf('other'), false);
+    node.put('other');
+    node.time.advance(14 * MINUTE_MS);
+    node.remove('other');
+    node.eraser.onChunkUsed(hashOf('other'));
+    node.time.advance(70 * MINUTE_MS);
+    expect([node.has(SECRET), node.has('other'), node.eraser.pending_ms > 0]).to.deep.equal([false, true, true]);
+    node.expectErasedAfter(BOUND_MS - 70 * MINUTE_MS);
+  });
+
   it('erases a second purge that has the cluster time of the last pass', () => {
     node.put('first', SECRET);
     node.purge('first');
