@@ -25,6 +25,8 @@ export class RedrivenParentChecker {
   readonly #detached: ReadonlySet<TrackedJob>;
   /** The dead letters after the last entry, by "ID of queue NAME". */
   #dead = new Map<string, DeadLetter>();
+  /** The redriven parents that must be dead again, and whose failure the work budget has left to a later entry. */
+  #deferred: DeadLetter[] = [];
 
   constructor(queues: readonly string[], jobOf: (key: number) => TrackedJob, detached: ReadonlySet<TrackedJob>) {
     this.#queues = queues;
@@ -35,7 +37,11 @@ export class RedrivenParentChecker {
   /** @throws InvariantViolation */
   readonly visit: ReplayVisitor = ({ index }, commands, machine) => {
     const before = this.#dead;
-    const redriven = [...before.values()].filter((letter) => commands.some((command) => redrives(command, letter)));
+    const isRedriven = (letter: DeadLetter) => commands.some((command) => redrives(command, letter));
+    const redriven = [...before.values()].filter(isRedriven);
+    // One entry can fail a deferred parent and redrive it again, so that its new reason is never visible.
+    const deferred = this.#deferred.filter((letter) => !isRedriven(letter));
+    this.#deferred = [];
     this.#dead = new Map();
     for (const queue of this.#queues)
       for (const [id, , body, , , , reason] of readMachine(machine, queue, 'queue.peek', [
@@ -48,10 +54,16 @@ export class RedrivenParentChecker {
         const since = previous === undefined || redriven.includes(previous) ? index : previous.since;
         this.#dead.set(nameOf(queue, id), { queue, id, job: this.#jobOf(decode(body) as number), reason, since });
       }
-    for (const letter of redriven) this.#checkParent(letter, machine, index);
+    for (const letter of deferred)
+      if (this.#dead.has(nameOf(letter.queue, letter.id))) this.counts.deadAgain++;
+      else this.#checkParent(letter, machine, index, machine.hasDueWork);
+    for (const letter of redriven)
+      this.#checkParent(letter, machine, index, machine.work.isSpent && machine.hasDueWork);
   };
 
-  #checkParent({ queue, id, job, reason, since }: DeadLetter, machine: GroupMachine, index: number): void {
+  /** If `canDefer` is true, a parent that must be dead can still be blocked. It is checked again after the next entry. */
+  #checkParent(letter: DeadLetter, machine: GroupMachine, index: number, canDefer: boolean): void {
+    const { queue, id, job, reason, since } = letter;
     const [, children = []] = readMachine(machine, queue, 'queue.children', [id, 0, PAGE_SIZE]) ?? [];
     const obstacles = children.filter(([, , state], i) => {
       const child = job.children[i] as TrackedJob;
@@ -63,6 +75,10 @@ export class RedrivenParentChecker {
       const deadSince = this.#dead.get(child)?.since ?? Number.POSITIVE_INFINITY;
       return deadSince > since || !reason.startsWith(`child ${child} is dead`);
     });
+    if (mustBeDead && canDefer && readMachine(machine, queue, 'queue.get', [id])?.[1] === 'blocked') {
+      this.#deferred.push(letter);
+      return;
+    }
     if (this.#dead.has(nameOf(queue, id)) !== mustBeDead)
       throw new InvariantViolation(
         `Flows: job ${nameOf(queue, id)}, which had failed with "${reason}", is ${mustBeDead ? 'not ' : ''}dead after its redrive, with the children ${JSON.stringify(children)} (entry ${index})`,
