@@ -8,6 +8,7 @@ import { encode } from '../../../../protocol/encoding/codec.js';
 import type { ResultOf } from '../../../../protocol/schema/operations.js';
 import type { AddressedJob } from '../../../../protocol/schema/services/queues/jobs.js';
 import { createQueueShard, PRODUCER } from '../../../support/services/queue-shard-fixture.js';
+import { stub } from '../../../support/stub.js';
 import type { CompletedCommand, LogPoint } from './command-replay.js';
 import type { TrackedJob } from './flow-check.js';
 import { RedrivenParentChecker } from './redriven-parent-check.js';
@@ -15,7 +16,7 @@ import { RedrivenParentChecker } from './redriven-parent-check.js';
 const [PARENTS, CHILDREN] = ['ship{a}', 'pay{a}'];
 /** One log entry can redrive this many parents, but cannot also fail all of them. */
 const PARENT_COUNT = 50;
-const PARENT = { children: [{ onDead: 'fail' }] } as unknown as TrackedJob;
+const PARENT = stub<TrackedJob>({ children: [stub<TrackedJob>({ onDead: 'fail' })] });
 
 /** Creates dead parents whose only child was removed. */
 function createFailedFlows(count: number) {
