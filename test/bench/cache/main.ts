@@ -3,6 +3,7 @@ import { existsSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { InvalidArgumentError, Option } from 'commander';
+import type { Durability } from '../../../protocol/client/index.js';
 import { CallPipeline } from '../../../tui/tools/bench/measurement/pipeline.js';
 import { projectRoot } from '../../mutations/project-files.js';
 import { parsePositiveInteger } from '../../support/command-line.js';
@@ -18,9 +19,9 @@ import { describePeers } from '../coordination/servers.js';
 import { LOAD_IDS, type LoadId, prepareLoad } from './loads.js';
 import { type CacheResult, measureRequests } from './measurement.js';
 import { formatTables, type LoadResults } from './report.js';
-import { CacheServers, type CacheSystem } from './servers.js';
+import { CacheServers, type CacheSystem, REDIS_PERSISTENCE } from './servers.js';
 
-/** Concord flushes writes, and Redis syncs them, after this time. */
+/** With `memory` durability, Concord flushes writes, and Redis syncs them, after this time. */
 const LEAD_IN_SECONDS = 1;
 
 interface CacheOptions {
@@ -29,6 +30,7 @@ interface CacheOptions {
   readonly rate: number;
   readonly warmUp: number;
   readonly only: readonly LoadId[];
+  readonly durability: Durability;
   readonly baseline?: string;
 }
 
@@ -38,6 +40,11 @@ function parseOptions(): CacheOptions {
     .option('--rate <count>', 'send this many requests per second', parsePositiveInteger, 300)
     .option('--warm-up <count>', 'send this many requests to each system before each load', parsePositiveInteger, 3000)
     .addOption(new Option('--only <load...>', 'run only these loads').choices(LOAD_IDS).default(LOAD_IDS, 'all'))
+    .addOption(
+      new Option('--durability <level>', 'write with this durability, and give Redis the closest setting')
+        .choices(Object.keys(REDIS_PERSISTENCE))
+        .default('quorum'),
+    )
     .option('--baseline <directory>', 'also measure this built checkout of Concord', (directory) => {
       if (existsSync(join(directory, 'dist/tui/testing.js'))) return directory;
       throw new InvalidArgumentError('Expected a checkout of Concord in which `npm ci` has run.');
@@ -53,7 +60,7 @@ async function compare(options: CacheOptions): Promise<number> {
   const method = runs === 1 ? 'One run' : `Medians of ${runs} interleaved runs`;
   const conditions = `${method} of ${seconds} s on ${availableParallelism()} cores, with ${versions.join(', ')}.`;
   const ended = watchForInterruption();
-  const servers = new CacheServers();
+  const servers = new CacheServers(options.durability);
   try {
     const systems = {
       Concord: await servers.startConcord(projectRoot()),

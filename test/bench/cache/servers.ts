@@ -2,10 +2,10 @@
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { Redis } from 'ioredis';
-import type { Cluster } from '../../../protocol/client/index.js';
+import type { Cluster, Durability } from '../../../protocol/client/index.js';
 import { SETTINGS } from '../../../protocol/config/settings.js';
 import type { TestCluster } from '../../../tui/testing.js';
-import { startRedis } from '../../support/processes/redis.js';
+import { SYNC_EVERY_WRITE, startRedis } from '../../support/processes/redis.js';
 import { ServerProcesses } from '../../support/processes/server-processes.js';
 import type { ServerUsage } from '../bullmq/job-system.js';
 import { readConcordUsage, readProcessUsage } from '../bullmq/server-usage.js';
@@ -14,10 +14,11 @@ import type { CacheClient } from './loads.js';
 const INSTANCE_COUNT = 20;
 /** An overloaded system must show as latency, not as failed requests. */
 const TIMEOUT_MS = 60_000;
-/** Each call passes the durability, because the client of an older baseline has no option for a whole cache. */
-const durability = 'memory';
-/** The closest equivalent of Concord's `memory` durability. */
-const SYNC_EVERY_SECOND = ['--appendonly', 'yes', '--appendfsync', 'everysec'];
+/** The Redis settings that are closest to each of Concord's durabilities. */
+export const REDIS_PERSISTENCE: Readonly<Record<Durability, readonly string[]>> = {
+  quorum: SYNC_EVERY_WRITE,
+  memory: ['--appendonly', 'yes', '--appendfsync', 'everysec'],
+};
 
 export interface CacheSystem {
   readonly clients: readonly CacheClient[];
@@ -28,6 +29,11 @@ export interface CacheSystem {
 export class CacheServers {
   readonly #redisProcesses = new ServerProcesses();
   readonly #clusters: TestCluster[] = [];
+  readonly #durability: Durability;
+
+  constructor(durability: Durability) {
+    this.#durability = durability;
+  }
 
   /** Both the nodes and the client library come from the built checkout in `directory`. */
   async startConcord(directory: string): Promise<CacheSystem> {
@@ -41,14 +47,15 @@ export class CacheServers {
     for (let instance = 0; instance < INSTANCE_COUNT; instance++) {
       // The instances list the nodes in different orders, as with round-robin DNS.
       const nodes = cluster.addresses.map((_, i, all) => all[(instance + i) % all.length] as string);
-      clients.push(adaptConcord(await connect({ nodes, timeout_ms: TIMEOUT_MS })));
+      clients.push(adaptConcord(await connect({ nodes, timeout_ms: TIMEOUT_MS }), this.#durability));
     }
     const observer = await cluster.connect({ timeout_ms: TIMEOUT_MS });
     return { clients, readUsage: () => readConcordUsage(observer) };
   }
 
   async startRedis(): Promise<CacheSystem> {
-    const { address, pid, replicaPids } = await startRedis(this.#redisProcesses, 'redis', SYNC_EVERY_SECOND, 2);
+    const persistence = REDIS_PERSISTENCE[this.#durability];
+    const { address, pid, replicaPids } = await startRedis(this.#redisProcesses, 'redis', persistence, 2);
     // Without retries, a lost connection rejects the calls in flight, which ends the benchmark.
     const connect = () => new Redis({ ...address, retryStrategy: () => null }).on('error', () => {});
     return {
@@ -63,7 +70,8 @@ export class CacheServers {
   }
 }
 
-function adaptConcord(cluster: Cluster): CacheClient {
+/** Each call passes the durability, because the client of an older baseline has no option for a whole cache. */
+function adaptConcord(cluster: Cluster, durability: Durability): CacheClient {
   const cache = cluster.cache();
   const nearCache = cluster.nearCache();
   return {
