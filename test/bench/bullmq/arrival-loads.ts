@@ -82,7 +82,7 @@ export async function callAtArrivals(
   for (const offset_ms of plan) {
     const arrivesAt = startedAt + offset_ms;
     // A timer can fire up to a millisecond early.
-    while (performance.now() < arrivesAt) await sleep(arrivesAt - performance.now());
+    for (let now = performance.now(); now < arrivesAt; now = performance.now()) await sleep(arrivesAt - now);
     calls.push(call(arrivesAt));
   }
   await Promise.all(calls);
