@@ -85,7 +85,7 @@ describe('a client that is generated from /openapi.json', function () {
     writeFileSync(join(directory, 'main.ts'), PROGRAM);
     await run('npm', 'install', '--ignore-scripts', '--no-audit', '--no-fund', ...PACKAGES);
     await run('node_modules/.bin/openapi-ts', '--input', `${gateways[0]?.url}/openapi.json`, '--output', 'client');
-    await run('node_modules/.bin/tsc', '--strict', '--target', 'es2022', '--module', 'commonjs', 'main.ts');
+    await run('node_modules/.bin/tsc', '--strict', '--module', 'commonjs', '--types', 'node', 'main.ts');
   });
   after(() => rmSync(directory, { recursive: true, force: true }));
 
