@@ -168,8 +168,9 @@ describe('coherent cache', () => {
   });
 
   it('recovers the cache lines of a dead owner whose backup replica has never used their shard', async () => {
-    await cluster.result(cache.set('city', 'first', { durability: 'quorum' }));
-    expect(await read('city', 'n1')).to.deep.equal(['first', 'E', 'miss']);
+    // The write names its node, because the key's home node could be the backup replica.
+    await set('city', 'first', 'n1');
+    expect(stateAt('n1', 'city')).to.equal('M');
     const other = cluster.node('n1').cache.backupNode === 'n2' ? 'n3' : 'n2';
     cluster.kill('n1');
     expect(await read('city', other)).to.deep.equal(['first', 'E', 'miss']);
@@ -748,16 +749,20 @@ describe('coherent cache', () => {
     });
 
     it('does not acknowledge a write if the backup replica has restarted and lost its earlier copies', async () => {
-      // The third node's next heartbeat is due soon, so the restarted backup replica receives it before n1 starts an
-      // election.
-      await cluster.advance(1600);
+      // The first write must be in the log, because both nodes that have it in memory will fail.
+      await cluster.until(() => stateAt('n1', 'city') === 'E', STEP_TIMEOUT_MS);
+      const previousSession = cluster.node(backup).cache.host.session.id;
       partition('n1', other);
       cluster.network.resetOneSide('n1', other);
       cluster.kill(backup);
+      // n1 could otherwise win an election before the restarted node has contact with the leader.
+      partition('n1', backup);
       cluster.start(backup);
       await cluster.until(() => cluster.machine(backup).node?.cache.host.hasLease() === true, 2000);
-      // n1 has not learned yet that the previous cache session of its backup replica has ended.
+      cluster.network.unblock('n1', backup);
+      cluster.network.unblock(backup, 'n1');
       await cluster.until(() => cluster.node('n1').cache.backupNode === backup, 2000);
+      expect(cluster.node('n1').groups.sessions.isOpen(previousSession), 'n1 has the old state').to.equal(true);
       write('second');
       await cluster.advance(50);
       cluster.kill('n1');
