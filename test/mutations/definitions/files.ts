@@ -18,7 +18,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
         after: 'return row;',
       },
     ],
-    caughtBy: { workload: 'files', seed: 21 },
+    caughtBy: { workload: 'files', seed: 400011 },
   },
   {
     name: 'chunks-not-synced',

@@ -23,14 +23,14 @@ export const WEB_CACHE_MUTATIONS: readonly Mutation[] = [
         after: 'true',
       },
     ],
-    caughtBy: { workload: 'web-cache', seed: 2600065 },
+    caughtBy: { workload: 'web-cache', seed: 2600032 },
   },
   {
     name: 'web-cache-permanent-key-evicted',
     description: 'An eviction deletes the permanent value that the recalled owner has written back.',
     source,
     edits: [{ file: ARBITER_FILE, before: 'isEvicted = this.#keys.isBeingEvicted(key)', after: 'isEvicted = true' }],
-    caughtBy: { workload: 'web-cache', seed: 2600065 },
+    caughtBy: { workload: 'web-cache', seed: 2500004 },
   },
   {
     name: 'web-cache-stale-load',
