@@ -43,6 +43,9 @@ const APPEND_REPLY = headerOf('append_reply');
 const CHUNK_WRITE = headerOf('chunk_write');
 const ANSWER = headerOf('answer');
 
+/** The usual response to `chunk_piece` is a chunk without a base: [nil, 0, bytes]. These bytes precede its binary. */
+const WHOLE_CHUNK_START = new MsgpackWriter(Buffer.alloc(MESSAGE_OVERHEAD_BYTES_MAX)).array(3).nil().uint(0).view();
+
 const reader = new MsgpackReader('the message');
 
 /** Only messages with an `any` field are checked before encoding. The types of the others guarantee valid values. */
@@ -61,11 +64,20 @@ export function addMessage(frames: FrameWriter, message: WireMessage): void {
   } else if (message.kind === 'answer' && Buffer.isBuffer(message.value)) {
     const prefix = beginZeroCopyPrefix(ANSWER, 0).uint(message.correlation).bytesHeader(message.value.length);
     frames.addZeroCopy(prefix.view(), message.value, EMPTY_BUFFER);
+  } else if (message.kind === 'answer' && isWholeChunk(message.value)) {
+    const [, , data] = message.value;
+    const prefix = beginZeroCopyPrefix(ANSWER, 0).uint(message.correlation).encoded(WHOLE_CHUNK_START);
+    frames.addZeroCopy(prefix.bytesHeader(data.length).view(), data, EMPTY_BUFFER);
   } else {
     const writer = writeInPlace(frames, message);
     if (writer === undefined) frames.add(encodeMessage(message));
     else frames.end(writer.position);
   }
+}
+
+function isWholeChunk(value: unknown): value is [null, 0, Buffer] {
+  if (!Array.isArray(value) || value.length !== 3) return false;
+  return value[0] === null && value[1] === 0 && Buffer.isBuffer(value[2]);
 }
 
 /** Writes a frequent message directly into the buffer of `frames`. Returns undefined for any other message. */
@@ -266,6 +278,10 @@ function decodeChunkWrite(body: Buffer): MessageOf<'chunk_write'> {
 function decodeBinaryAnswer(body: Buffer): MessageOf<'answer'> | undefined {
   openMessage(ANSWER, body);
   const correlation = reader.u32();
+  if (reader.peek() === 'bytes') return { kind: 'answer', correlation, value: reader.lastView(LIMITS.frame_bytes_max) };
+  const start = reader.skip(0);
+  if (!WHOLE_CHUNK_START.every((byte, i) => body[start + i] === byte)) return undefined;
+  reader.skip(WHOLE_CHUNK_START.length);
   if (reader.peek() !== 'bytes') return undefined;
-  return { kind: 'answer', correlation, value: reader.lastView(LIMITS.frame_bytes_max) };
+  return { kind: 'answer', correlation, value: [null, 0, reader.lastView(LIMITS.frame_bytes_max)] };
 }

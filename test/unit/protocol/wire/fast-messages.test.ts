@@ -36,7 +36,7 @@ const anyFastPathMessage: fc.Arbitrary<WireMessage> = fc.oneof(
   fc.record({
     kind: fc.constant('answer' as const),
     correlation: fc.constantFrom(...U32_BOUNDARIES),
-    value: fc.constantFrom(...BOUNDARY_LENGTH_BUFFERS),
+    value: fc.constantFrom(...BOUNDARY_LENGTH_BUFFERS.flatMap((data) => [data, [null, 0, data]])),
   }),
   fc.record({
     kind: fc.constant('command' as const),
