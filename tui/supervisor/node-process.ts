@@ -324,7 +324,7 @@ const INITIAL_HEAP_MIB_MAX = 64;
 /** The heap size flags of a node are limited to this share of its memory budget. */
 const HEAP_BUDGET_SHARE = 1 / 4;
 
-/** V8's default semi-space size. The young generation takes up to 3 times this, too much for a small memory budget. */
+/** From this semi-space size on, V8 chooses it. The young generation takes up to 3 times that size. */
 const SEMI_SPACE_MIB_MAX = 16;
 
 /** Node.js flags for a memory budget in bytes (null: the default). They must be set before the process starts. */

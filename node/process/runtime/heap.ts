@@ -10,6 +10,7 @@
  */
 import { type EventLoopUtilization, performance } from 'node:perf_hooks';
 import { getHeapStatistics, setFlagsFromString } from 'node:v8';
+import { BufferCollector } from './buffer-collector.js';
 
 const HEAP_CHECK_INTERVAL_MS = 4000;
 /** The heap counts as large above this fraction of the memory budget, until it falls below `SMALL_HEAP_FRACTION`. */
@@ -18,18 +19,26 @@ const SMALL_HEAP_FRACTION = 1 / 2;
 /** A node counts as busy while its event loop utilization exceeds this fraction. */
 const BUSY_LOOP_UTILIZATION = 1 / 5;
 /** Allowed heap growth between garbage collections, as a percentage of live data. */
-const HEAP_GROWTH_PERCENT = { idle: 30, busy: 200 } as const;
+const HEAP_GROWTH_PERCENT = { idle: 30, busy: 100 } as const;
 /** A busy node allows faster heap growth only while its heap is smaller than this. */
 const FAST_GROWTH_HEAP_BYTES_MAX = 64 << 20;
 /** Buffers that a collection has freed leave gaps in malloc's memory, which stay resident. */
 const FRAGMENTATION_BYTES = 64 << 20;
+/** V8 frees nothing while it marks the heap for a full collection, so the buffers of that time add to the garbage. */
+const MARKING_GARBAGE_BYTES = 64 << 20;
 /** The most memory that the garbage of the faster growth can occupy. */
 export const FAST_GROWTH_GARBAGE_BYTES =
-  (FAST_GROWTH_HEAP_BYTES_MAX * HEAP_GROWTH_PERCENT.busy) / 100 + FRAGMENTATION_BYTES;
+  (FAST_GROWTH_HEAP_BYTES_MAX * HEAP_GROWTH_PERCENT.busy) / 100 + MARKING_GARBAGE_BYTES + FRAGMENTATION_BYTES;
+/**
+ * V8 collects the young generation when it is this full, in percent (default: 80). Its size can only be set on the
+ * command line, where a fixed size would override the smaller one that V8 chooses under a memory limit. On a large
+ * machine, the default occupies 51 MiB instead of 16 MiB, and also makes the node slower.
+ */
+const YOUNG_COLLECTION_PERCENT = 25;
 
 /** Must be called before compiling any code, because the V8 code cache is valid only for identical flags. */
 export function limitHeapGrowth(): void {
-  setFlagsFromString(growthFlag(HEAP_GROWTH_PERCENT.idle));
+  setFlagsFromString(`${growthFlag(HEAP_GROWTH_PERCENT.idle)} --minor-gc-task-trigger=${YOUNG_COLLECTION_PERCENT}`);
 }
 
 /** `spareBytes` is the part of the memory limit that the node's settings leave unused; Infinity without a limit. */
@@ -37,6 +46,7 @@ export function watchHeap(memory_budget: number, spareBytes: number): void {
   let isLarge = false;
   let currentGrowth: number = HEAP_GROWTH_PERCENT.idle;
   let previous: EventLoopUtilization = performance.eventLoopUtilization();
+  const buffers = new BufferCollector();
   const check = () => {
     const { total_heap_size } = getHeapStatistics();
     const now = performance.eventLoopUtilization();
@@ -45,6 +55,7 @@ export function watchHeap(memory_budget: number, spareBytes: number): void {
     const targetGrowth = heapGrowthPercent(isBusy, total_heap_size, spareBytes);
     if (targetGrowth !== currentGrowth) setFlagsFromString(growthFlag(targetGrowth));
     currentGrowth = targetGrowth;
+    buffers.setEnabled(currentGrowth === HEAP_GROWTH_PERCENT.busy);
     if (total_heap_size > compactionThreshold({ memory_budget, spareBytes, isBusy, isLarge }) === isLarge) return;
     isLarge = !isLarge;
     setFlagsFromString(isLarge ? '--optimize-for-size' : '--no-optimize-for-size');

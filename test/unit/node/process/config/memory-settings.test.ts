@@ -90,7 +90,7 @@ describe('memory settings under a memory limit', () => {
   });
 
   it('let the heap of a busy node grow fast only if the limit has room for the garbage', () => {
-    expect(heapGrowthPercent(true, 32 * MIB, Infinity)).to.equal(200);
+    expect(heapGrowthPercent(true, 32 * MIB, Infinity)).to.equal(100);
     expect(heapGrowthPercent(true, 32 * MIB, 100 * MIB)).to.equal(30);
   });
 

@@ -1,0 +1,43 @@
+/**
+ * Frees dead buffers with collections of the young generation. V8 runs one only when that generation is full of
+ * objects, so a node that mostly allocates large buffers would need several full collections per second instead.
+ */
+import { getHeapStatistics, setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
+
+const CHECK_INTERVAL_MS = 10;
+/** Must be below the growth at which V8 starts a full collection, which is about the size of the heap. */
+const BUFFER_GROWTH_BYTES_MAX = 12 << 20;
+
+export class BufferCollector {
+  #collect: NodeJS.GCFunction | undefined;
+  #timer: NodeJS.Timeout | undefined;
+  /** The lowest size of all buffers since the last collection, in bytes. */
+  #lowestBytes = Number.POSITIVE_INFINITY;
+
+  /** Enable it only for a small heap: a collection forces V8 to finish a full collection in progress in one pause. */
+  setEnabled(isEnabled: boolean): void {
+    if (isEnabled) this.#timer ??= setInterval(() => this.#check(), CHECK_INTERVAL_MS).unref();
+    else {
+      clearInterval(this.#timer);
+      this.#timer = undefined;
+    }
+  }
+
+  #check(): void {
+    const bytes = getHeapStatistics().external_memory;
+    this.#lowestBytes = Math.min(this.#lowestBytes, bytes);
+    if (bytes - this.#lowestBytes < BUFFER_GROWTH_BYTES_MAX) return;
+    this.#collect ??= obtainCollector();
+    this.#collect({ type: 'minor' });
+    this.#lowestBytes = getHeapStatistics().external_memory;
+  }
+}
+
+/** The flag defines `gc` only in contexts that are created later. The code cache needs it to be reset. */
+function obtainCollector(): NodeJS.GCFunction {
+  setFlagsFromString('--expose-gc');
+  const collect: NodeJS.GCFunction = runInNewContext('gc');
+  setFlagsFromString('--no-expose-gc');
+  return collect;
+}
