@@ -43,7 +43,7 @@ const APPEND_REPLY = headerOf('append_reply');
 const CHUNK_WRITE = headerOf('chunk_write');
 const ANSWER = headerOf('answer');
 
-/** The usual response to `chunk_piece` is a chunk without a base: [nil, 0, bytes]. These bytes precede its binary. */
+/** The usual response to `chunk_piece` is a whole chunk: [nil, 0, data]. These bytes precede its data. */
 const WHOLE_CHUNK_START = new MsgpackWriter(Buffer.alloc(MESSAGE_OVERHEAD_BYTES_MAX)).array(3).nil().uint(0).view();
 
 const reader = new MsgpackReader('the message');

@@ -324,7 +324,7 @@ const INITIAL_HEAP_MIB_MAX = 64;
 /** The heap size flags of a node are limited to this share of its memory budget. */
 const HEAP_BUDGET_SHARE = 1 / 4;
 
-/** From this semi-space size on, V8 chooses it. The young generation takes up to 3 times that size. */
+/** If the memory budget allows semi-spaces of this size, V8 chooses their size. The young generation takes up to 3. */
 const SEMI_SPACE_MIB_MAX = 16;
 
 /** Node.js flags for a memory budget in bytes (null: the default). They must be set before the process starts. */
@@ -332,7 +332,7 @@ export function heapFlags(memory_budget: number | null): string[] {
   const mib = Math.floor(((memory_budget ?? Number.POSITIVE_INFINITY) * HEAP_BUDGET_SHARE) / 2 ** 20);
   const clamp = (limit: number) => Math.min(Math.max(mib, 1), limit);
   const semiSpace = clamp(SEMI_SPACE_MIB_MAX);
-  // Omit the flag if it equals the default, because extra flags make V8 reject the node's code cache.
+  // Only a small budget gets the flag, because extra flags make V8 reject the node's code cache.
   return [
     `--initial-old-space-size=${clamp(INITIAL_HEAP_MIB_MAX)}`,
     ...(semiSpace < SEMI_SPACE_MIB_MAX ? [`--max-semi-space-size=${semiSpace}`] : []),

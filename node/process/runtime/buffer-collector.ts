@@ -10,12 +10,17 @@ const CHECK_INTERVAL_MS = 10;
 const BUFFER_GROWTH_BYTES_MAX = 12 << 20;
 
 export class BufferCollector {
-  #collect: NodeJS.GCFunction | undefined;
+  readonly #heapBytes_max: number;
+  #collect = globalThis.gc;
   #timer: NodeJS.Timeout | undefined;
   /** The lowest size of all buffers since the last collection, in bytes. */
   #lowestBytes = Number.POSITIVE_INFINITY;
 
-  /** Enable it only for a small heap: a collection forces V8 to finish a full collection in progress in one pause. */
+  /** A heap above `heapBytes_max` is left alone: V8 would finish a full collection in progress in one long pause. */
+  constructor(heapBytes_max: number) {
+    this.#heapBytes_max = heapBytes_max;
+  }
+
   setEnabled(isEnabled: boolean): void {
     if (isEnabled) this.#timer ??= setInterval(() => this.#check(), CHECK_INTERVAL_MS).unref();
     else {
@@ -25,9 +30,9 @@ export class BufferCollector {
   }
 
   #check(): void {
-    const bytes = getHeapStatistics().external_memory;
+    const { external_memory: bytes, total_heap_size } = getHeapStatistics();
     this.#lowestBytes = Math.min(this.#lowestBytes, bytes);
-    if (bytes - this.#lowestBytes < BUFFER_GROWTH_BYTES_MAX) return;
+    if (bytes - this.#lowestBytes < BUFFER_GROWTH_BYTES_MAX || total_heap_size > this.#heapBytes_max) return;
     this.#collect ??= obtainCollector();
     this.#collect({ type: 'minor' });
     this.#lowestBytes = getHeapStatistics().external_memory;

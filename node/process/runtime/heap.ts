@@ -30,9 +30,9 @@ const MARKING_GARBAGE_BYTES = 64 << 20;
 export const FAST_GROWTH_GARBAGE_BYTES =
   (FAST_GROWTH_HEAP_BYTES_MAX * HEAP_GROWTH_PERCENT.busy) / 100 + MARKING_GARBAGE_BYTES + FRAGMENTATION_BYTES;
 /**
- * V8 collects the young generation when it is this full, in percent (default: 80). Its size can only be set on the
- * command line, where a fixed size would override the smaller one that V8 chooses under a memory limit. On a large
- * machine, the default occupies 51 MiB instead of 16 MiB, and also makes the node slower.
+ * V8 collects the young generation when it is this full, in percent. On a large machine, the generation occupies 16 MiB
+ * at 25 %. At V8's default of 80 % it occupies 51 MiB, and the node is slower. A fixed `--max-semi-space-size` is no
+ * alternative, because it would override the smaller size that V8 chooses under a memory limit.
  */
 const YOUNG_COLLECTION_PERCENT = 25;
 
@@ -46,7 +46,7 @@ export function watchHeap(memory_budget: number, spareBytes: number): void {
   let isLarge = false;
   let currentGrowth: number = HEAP_GROWTH_PERCENT.idle;
   let previous: EventLoopUtilization = performance.eventLoopUtilization();
-  const buffers = new BufferCollector();
+  const buffers = new BufferCollector(FAST_GROWTH_HEAP_BYTES_MAX);
   const check = () => {
     const { total_heap_size } = getHeapStatistics();
     const now = performance.eventLoopUtilization();

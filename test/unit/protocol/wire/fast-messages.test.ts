@@ -116,6 +116,27 @@ describe('fast-path message encoding', () => {
     );
   });
 
+  it('does not copy a whole chunk that it writes', () => {
+    const data = Buffer.alloc(512 << 10);
+    const writer = new FrameWriter();
+    addMessage(writer, { kind: 'answer', correlation: 1, value: [null, 0, data] });
+    expect(writer.takeParts()).to.include(data);
+  });
+
+  it('preserves an answer that only resembles a whole chunk', () => {
+    const data = Buffer.from('data');
+    for (const value of [
+      [data, 0, data],
+      [null, 1, data],
+      [null, 0, 'data'],
+      [null, 0, data, 1],
+    ]) {
+      const writer = new FrameWriter();
+      addMessage(writer, { kind: 'answer', correlation: 1, value });
+      expect(takeFrameBodies(writer).map(decodeMessage)).to.deep.equal([{ kind: 'answer', correlation: 1, value }]);
+    }
+  });
+
   it('decodes the same messages as the general codec', async () => {
     await fc.assert(
       fc.property(anyFastPathMessage, (message) => {
