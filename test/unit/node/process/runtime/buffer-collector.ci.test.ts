@@ -1,4 +1,4 @@
-import { constants, type NodeGCPerformanceDetail, PerformanceObserver } from 'node:perf_hooks';
+import { constants, PerformanceObserver } from 'node:perf_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
 import { BufferCollector } from '../../../../../node/process/runtime/buffer-collector.js';
@@ -10,7 +10,7 @@ const LARGE_BYTES = 4 << 20;
 
 /** Discards a buffer of `bytes` in each step. Returns the kinds of the collections that V8 did not start itself. */
 async function listForcedCollections(bytes: number): Promise<number[]> {
-  const details: NodeGCPerformanceDetail[] = [];
+  const details: { readonly flags: number; readonly kind: number }[] = [];
   const observer = new PerformanceObserver((list) => {
     for (const entry of list.getEntries()) details.push(entry.toJSON().detail);
   });
