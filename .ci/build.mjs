@@ -73,6 +73,7 @@ writeFileSync(
 const { bundlePrograms } = await import('./bundle.mjs');
 const outputs = await bundlePrograms();
 await import('./commonjs.mjs');
+await import('./declarations.mjs');
 for (const path of bundled) if (!outputs.includes(path)) rmSync(path, { force: true });
 for (const program of ['tui', 'node']) chmodSync(`dist/${program}/main.js`, 0o755);
 writeFileSync(BUILT_WITH, runtime);

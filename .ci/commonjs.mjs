@@ -3,7 +3,7 @@
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { basename, dirname, join, relative, resolve, sep } from 'node:path';
 import { build } from 'esbuild';
-import { ADAPTER_MODULES, ADAPTERS, SHARED_MODULES } from './adapters.mjs';
+import { ADAPTER_MODULES, SHARED_MODULES } from './adapters.mjs';
 
 const OUT = 'dist/cjs';
 const CLIENT = 'dist/protocol/client/index';
@@ -112,17 +112,6 @@ function withPortableBuiltins(code) {
   return code.replace(/require\(("node:[\w/]+")\)/g, 'process.getBuiltinModule($1)');
 }
 
-const RELATIVE_IMPORT = /(?:from|import)\s*\(?\s*['"](\.[^'"]+)\.js['"]/g;
-
-/** Returns the declaration files `entries` and all files that they import, directly or indirectly. */
-function findDeclarations(entries) {
-  const found = new Set(entries);
-  for (const file of found)
-    for (const [, path] of readFileSync(file, 'utf8').matchAll(RELATIVE_IMPORT))
-      found.add(join(dirname(file), `${path}.d.ts`));
-  return found;
-}
-
 function write(path, text) {
   mkdirSync(dirname(join(OUT, path)), { recursive: true });
   writeFileSync(join(OUT, path), text);
@@ -137,7 +126,3 @@ for (const name of ADAPTER_MODULES)
     `adapters/${name}.js`,
     withPortableBuiltins(await bundle(`${ADAPTER_DIRECTORY}/${name}`, [SHARED_BY_ADAPTERS])),
   );
-const entries = [CLIENT, TESTING, ...ADAPTERS.map((name) => `${ADAPTER_DIRECTORY}/${name}`)];
-// TypeScript treats a declaration file as CommonJS only below a package.json of that type.
-for (const path of findDeclarations(entries.map((entry) => `${entry}.d.ts`)))
-  write(join('types', relative('dist', path)), readFileSync(path));

@@ -61,7 +61,7 @@ describe('the optional peers of both packages', function () {
   before(() => {
     directory = realpathSync(mkdtempSync(join(tmpdir(), 'concord-peers-')));
     execFileSync(process.execPath, ['.ci/packages.mjs', join(directory, STORE, 'concord-client')], { cwd: ROOT });
-    for (const path of ['package.json', 'dist/cjs', 'dist/protocol'])
+    for (const path of ['package.json', 'dist/cjs', 'dist/protocol', 'dist/types'])
       cpSync(join(ROOT, path), join(directory, STORE, 'concord', path), { recursive: true });
     symlinkSync(join(ROOT, 'node_modules/msgpack-lite'), join(directory, STORE, 'msgpack-lite'));
     mkdirSync(join(directory, 'node_modules'));

@@ -52,7 +52,7 @@ describe('the BullMQ backend in the installed packages', function () {
     directory = realpathSync(mkdtempSync(join(tmpdir(), 'concord-bullmq-')));
     // Pack a copy without scripts, because `npm pack` in the repository would rebuild dist/.
     const { scripts: _, ...manifest } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'));
-    for (const path of ['dist/cjs', 'dist/protocol', 'configs/bullmq'])
+    for (const path of ['dist/cjs', 'dist/protocol', 'dist/types', 'configs/bullmq'])
       cpSync(join(ROOT, path), join(directory, 'concord', path), { recursive: true });
     writeFile('concord/package.json', JSON.stringify(manifest));
     execFileSync(process.execPath, ['.ci/packages.mjs', join(directory, 'concord-client')], { cwd: ROOT });
