@@ -1,6 +1,7 @@
 /**
- * Frees dead buffers with collections of the young generation. V8 runs one only when that generation is full of
- * objects, so a node that mostly allocates large buffers would need several full collections per second instead.
+ * Frees dead buffers with collections of the young generation. V8 runs one when that generation is full of objects, or
+ * holds about 64 MiB of buffers. By then it has usually begun a full collection, so a node that mostly allocates large
+ * buffers would need several of those per second.
  */
 import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';

@@ -24,15 +24,15 @@ const HEAP_GROWTH_PERCENT = { idle: 30, busy: 100 } as const;
 const FAST_GROWTH_HEAP_BYTES_MAX = 64 << 20;
 /** Buffers that a collection has freed leave gaps in malloc's memory, which stay resident. */
 const FRAGMENTATION_BYTES = 64 << 20;
-/** V8 frees nothing while it marks the heap for a full collection, so the buffers of that time add to the garbage. */
+/** An allowance for the buffers that die while V8 marks the heap for a full collection, when it frees nothing. */
 const MARKING_GARBAGE_BYTES = 64 << 20;
 /** The most memory that the garbage of the faster growth can occupy. */
 export const FAST_GROWTH_GARBAGE_BYTES =
   (FAST_GROWTH_HEAP_BYTES_MAX * HEAP_GROWTH_PERCENT.busy) / 100 + MARKING_GARBAGE_BYTES + FRAGMENTATION_BYTES;
 /**
- * V8 collects the young generation when it is this full, in percent. On a large machine, the generation occupies 16 MiB
- * at 25 %. At V8's default of 80 % it occupies 51 MiB, and the node is slower. A fixed `--max-semi-space-size` is no
- * alternative, because it would override the smaller size that V8 chooses under a memory limit.
+ * V8 collects the young generation when it is this full, in percent. On a large machine, the generation occupies about
+ * 20 MiB at 25 %. At V8's default of 80 % it occupies 51 MiB, and the node is slower. A fixed `--max-semi-space-size`
+ * is no alternative, because it would override the smaller size that V8 chooses under a memory limit.
  */
 const YOUNG_COLLECTION_PERCENT = 25;
 
