@@ -20,12 +20,20 @@ const TOKEN = '3f2b8c1e-5a4d-4e6f-9b7a-0c1d2e3f4a5b:1';
 describe('a BullMQ worker whose cluster responds slowly', () => {
   afterEach(() => Reflect.deleteProperty(performance, 'now'));
 
-  function createWorker(response_ms: number, publishWorkerId = async (id: string) => id) {
+  /** `upload_ms`: the time for which each command waits behind an upload before it is sent. */
+  function createWorker(response_ms: number, { upload_ms = 0, publishWorkerId = async (id: string) => id } = {}) {
     const errors: string[] = [];
     const changes: string[] = [];
     let now_ms = 0;
     patch(performance, { now: () => now_ms });
-    const command = async (_: string, [_now, _settlements, fetch]: ArgumentOf<'bullmq.work'>) => {
+    const command = async (
+      _name: string,
+      [_now, _settlements, fetch]: ArgumentOf<'bullmq.work'>,
+      _options: unknown,
+      policy?: { onUploaded?(): void },
+    ) => {
+      now_ms += upload_ms;
+      policy?.onUploaded?.();
       now_ms += response_ms;
       return fromPairs(fetch).most ? [[1, encode({}), 1, 0]] : [];
     };
@@ -57,6 +65,10 @@ describe('a BullMQ worker whose cluster responds slowly', () => {
     expect(await createWorker(24_000).fetchId()).to.equal('1');
   });
 
+  it('does not count the time that a fetch has waited behind an upload as its response time', async () => {
+    expect(await createWorker(1000, { upload_ms: 40_000 }).fetchId()).to.equal('1');
+  });
+
   it('reports the cause if it repeatedly returns jobs that arrive too late', async () => {
     const { fetchId, errors } = createWorker(29_000);
     expect([await fetchId(), errors.length]).to.deep.equal([undefined, 0]);
@@ -65,7 +77,7 @@ describe('a BullMQ worker whose cluster responds slowly', () => {
   });
 
   it('starts its first job and stores its token while the id of the worker is still being published', async () => {
-    const { fetchId, changes } = createWorker(0, () => new Promise(() => {}));
+    const { fetchId, changes } = createWorker(0, { publishWorkerId: () => new Promise(() => {}) });
     expect([await fetchId(), changes]).to.deep.equal(['1', ['extend']]);
   });
 });
