@@ -24,7 +24,11 @@ const NODE = z.object({
 
 const TOLERANCE = z
   .object({
-    node_failures: z.int().describe('The node failures that the cluster survives if all nodes are up.'),
+    node_failures: z
+      .int()
+      .describe(
+        'The node failures that the cluster survives if all nodes are up; the last known figure without a quorum.',
+      ),
     node_failures_left: z
       .int()
       .nullable()
