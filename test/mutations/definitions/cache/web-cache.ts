@@ -10,7 +10,7 @@ export const WEB_CACHE_MUTATIONS: readonly Mutation[] = [
     description: 'A lookup returns the stored value of a key whose owner has acknowledged a newer one.',
     source,
     edits: [{ file: 'node/services/cache/key-lookup.ts', before: 'line.owner > 0', after: 'line.isOrphaned' }],
-    caughtBy: { workload: 'web-cache', seed: 2500004 },
+    caughtBy: { workload: 'web-cache', seed: 2600032 },
   },
   {
     name: 'web-cache-lost-write',
