@@ -50,8 +50,6 @@ export class ToleranceChecker {
   #listedChunks = 0;
   /** One version for each distinct set of holders. */
   #fileCopies: readonly Copies[] = [];
-  /** The entry of the newest cluster map that any node has ever applied. */
-  #newestMapIndex = 0;
   #progress = 0;
   #checkedAt = 0;
 
@@ -71,11 +69,9 @@ export class ToleranceChecker {
     cluster.onEvent = () => {
       onEvent();
       let progress = 0;
-      for (const id of cluster.ids) {
-        const groups = cluster.machine(id).node?.groups;
-        for (const { applied, raft } of groups?.replicas() ?? []) progress += 1 + applied + raft.log.last;
-        this.#newestMapIndex = Math.max(this.#newestMapIndex, groups?.clusterMap.changedIndex ?? 0);
-      }
+      for (const id of cluster.ids)
+        for (const { applied, raft } of cluster.machine(id).node?.groups.replicas() ?? [])
+          progress += 1 + applied + raft.log.last;
       const isDue = cluster.time.now() >= this.#checkedAt + CHECK_INTERVAL_MS;
       if (isDue || (progress !== this.#progress && this.#needsVerdict())) this.check();
       this.#progress = progress;
@@ -95,8 +91,6 @@ export class ToleranceChecker {
     const status = readStatus(cluster);
     if (status.members.every(({ state }) => state === null)) return;
     const verdict = computeTolerance(status);
-    // If every node with the newest cluster map is down, the others cannot know the members, and must report an outage.
-    if ((cluster.map?.changedIndex ?? 0) < this.#newestMapIndex && verdict.node_failures_left === null) return;
     const members = status.members.map(({ id }) => id);
     const up = status.members.filter(({ state }) => state !== null).map(({ id }) => id);
     for (const { subject, holders, formerHolders, isNeeded } of allCopies) {
