@@ -21,7 +21,10 @@ import {
   type ZoneLookup,
 } from './primitives/replication.js';
 
-/** The worst-case numbers of node and zone failures after which durable commands work and every file has a copy. */
+/**
+ * The worst-case numbers of node and zone failures after which durable commands work and every file has a copy. Without
+ * a quorum, each of them is 0 or null.
+ */
 export interface FailureTolerance {
   /** The replication factor; null if no node reports it, as in release 0.2.0. */
   readonly replicas: number | null;
@@ -69,13 +72,15 @@ export function computeTolerance(status: ClusterReports): FailureTolerance {
   const margin = files === null ? placement : lowestMargin([placement, files.margin]);
   const marginLeft = files === null ? current : worstMargin([current, files.marginLeft]);
   const hasZones = status.members.some(({ id }) => zoneOf(id) !== '');
+  // Nodes that are no quorum may have missed a change of members or voters, even their own removal.
+  const confirmed = (failures: number) => (current === null ? 0 : failures);
   return {
     replicas,
-    node_failures: margin.nodes,
-    zone_failures: hasZones ? margin.zones : null,
+    node_failures: confirmed(margin.nodes),
+    zone_failures: hasZones ? confirmed(margin.zones) : null,
     node_failures_left: marginLeft?.nodes ?? null,
     zone_failures_left: hasZones ? (marginLeft?.zones ?? null) : null,
-    memory_write_failures: Math.min(1, placement.nodes),
+    memory_write_failures: confirmed(Math.min(1, placement.nodes)),
     limited_by_files: margin.nodes < placement.nodes || margin.zones < placement.zones,
   };
 }

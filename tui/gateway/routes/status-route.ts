@@ -26,9 +26,7 @@ const TOLERANCE = z
   .object({
     node_failures: z
       .int()
-      .describe(
-        'The node failures that the cluster survives if all nodes are up; the last known figure without a quorum.',
-      ),
+      .describe('The node failures that the cluster survives if all nodes are up; 0 without a quorum.'),
     node_failures_left: z
       .int()
       .nullable()
@@ -36,7 +34,7 @@ const TOLERANCE = z
     zone_failures: z
       .int()
       .nullable()
-      .describe('The zone failures that it survives if all nodes are up, if it has zones.'),
+      .describe('The zone failures that it survives if all nodes are up, if it has zones; 0 without a quorum.'),
     zone_failures_left: z.int().nullable().describe('The further zone failures that it survives now.'),
     limited_by_files: z.boolean().describe('True while files have fewer copies than the Raft groups need.'),
   })

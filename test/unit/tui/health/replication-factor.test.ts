@@ -197,6 +197,17 @@ describe('failure tolerance reported by `status`', () => {
       .and.not.contain('survive');
   });
 
+  for (const [group, voters] of [
+    ['the coordination group', { coordinationVoters: 'n1 n2 n3', shardVoters: 'n3 n4 n5' }],
+    ['a shard', { coordinationVoters: 'n3 n4 n5', shardVoters: 'n1 n2 n3' }],
+  ] as const)
+    it(`claims no tolerance while ${group} has no quorum, because its voters may have changed`, () => {
+      const toleranceWith = (downNodes: string) =>
+        computeTolerance(clusterStatusOf({ ...voters, zones: 'abcde', downNodes }));
+      expect(toleranceWith('n1')).to.include({ node_failures: 1, zone_failures: 1, memory_write_failures: 1 });
+      expect(toleranceWith('n1 n2')).to.include({ node_failures: 0, zone_failures: 0, memory_write_failures: 0 });
+    });
+
   it('accounts for files, which need a majority of all members', () => {
     const scenario = { shardVoters: 'n1 n2 n3', coordinationVoters: 'n1 n2 n3', downNodes: 'n4 n5' };
     expect(toleranceLines(scenario).at(-1)).to.equal(

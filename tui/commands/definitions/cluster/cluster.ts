@@ -51,7 +51,7 @@ export const CLUSTER_COMMANDS = {
     returns: '{cluster, quorum, groups, nodes, warnings, tolerance}',
     help: 'show an overview of nodes, Raft groups and fault tolerance',
     details:
-      'Each node reports its own state, so the rows are not a snapshot of one instant.\n`quorum`: {up, needed, of}, the numbers of nodes that are up, that are needed for a quorum, and in total.\n`tolerance`: {replicas, node_failures, zone_failures, node_failures_left, zone_failures_left, memory_write_failures, limited_by_files}, the failures that the current placement of replicas and file copies survives with all nodes up. The _left fields count the further failures that it survives now, and are null without a quorum. The other fields then describe the last placement that the responding nodes know. `limited_by_files` is true while files have fewer copies than the Raft groups need.',
+      'Each node reports its own state, so the rows are not a snapshot of one instant.\n`quorum`: {up, needed, of}, the numbers of nodes that are up, that are needed for a quorum, and in total.\n`tolerance`: {replicas, node_failures, zone_failures, node_failures_left, zone_failures_left, memory_write_failures, limited_by_files}, the failures that the current placement of replicas and file copies survives with all nodes up. The _left fields count the further failures that it survives now, and are null without a quorum. The other numbers of failures are then 0, because the responding nodes may not know the current placement. `limited_by_files` is true while files have fewer copies than the Raft groups need.',
     examples: ['status', 'status --json'],
     format: { description: 'a summary line, and tables of nodes and Raft groups', text: formatStatus },
     async run(_, call) {
