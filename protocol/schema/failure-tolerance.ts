@@ -7,7 +7,6 @@ import {
   fileSafetyOf,
   findNewestReplica,
   isUp,
-  replicasOf,
   stayingMembers,
 } from './cluster-reports.js';
 import type { FailureMargin } from './file-safety.js';
@@ -21,24 +20,21 @@ import {
   type ZoneLookup,
 } from './primitives/replication.js';
 
-/**
- * The worst-case numbers of node and zone failures after which durable commands work and every file has a copy. Without
- * a quorum, each of them is 0 or null.
- */
+/** The worst-case numbers of node and zone failures after which durable commands work and every file has a copy. */
 export interface FailureTolerance {
   /** The replication factor; null if no node reports it, as in release 0.2.0. */
   readonly replicas: number | null;
-  /** Node failures that the placement survives if all members are up. */
+  /** Node failures that the placement survives if all members are up; 0 without a quorum. */
   readonly node_failures: number;
-  /** Zone failures that the placement survives if all members are up; null if no member has a zone. */
+  /** Zone failures that the placement survives if all members are up; 0 without a quorum, null without zones. */
   readonly zone_failures: number | null;
   /** How many more nodes can fail, given those that are down, resyncing or cannot write; null without a quorum. */
   readonly node_failures_left: number | null;
   /** How many more zones can fail now; null if a quorum is already lost, or if no member has a zone. */
   readonly zone_failures_left: number | null;
-  /** Node failures that an acknowledged cache write with `memory` durability survives: at most 1. */
+  /** Node failures that an acknowledged `memory` write to the cache survives: at most 1, and 0 without a quorum. */
   readonly memory_write_failures: number;
-  /** True if the cluster survives fewer failures than its Raft groups do, because files have too few copies. */
+  /** True if files have too few copies to survive the failures that the reported voters of the Raft groups survive. */
   readonly limited_by_files: boolean;
 }
 
@@ -72,15 +68,16 @@ export function computeTolerance(status: ClusterReports): FailureTolerance {
   const margin = files === null ? placement : lowestMargin([placement, files.margin]);
   const marginLeft = files === null ? current : worstMargin([current, files.marginLeft]);
   const hasZones = status.members.some(({ id }) => zoneOf(id) !== '');
-  // Nodes that are no quorum may have missed a change of members or voters, even their own removal.
-  const confirmed = (failures: number) => (current === null ? 0 : failures);
+  // Without a quorum, the responding nodes may have missed a change of members or voters, even their own removal.
+  const hasQuorum = current !== null;
+  const claimed = hasQuorum ? margin : { nodes: 0, zones: 0 };
   return {
     replicas,
-    node_failures: confirmed(margin.nodes),
-    zone_failures: hasZones ? confirmed(margin.zones) : null,
+    node_failures: claimed.nodes,
+    zone_failures: hasZones ? claimed.zones : null,
     node_failures_left: marginLeft?.nodes ?? null,
     zone_failures_left: hasZones ? (marginLeft?.zones ?? null) : null,
-    memory_write_failures: confirmed(Math.min(1, placement.nodes)),
+    memory_write_failures: hasQuorum ? Math.min(1, placement.nodes) : 0,
     limited_by_files: margin.nodes < placement.nodes || margin.zones < placement.zones,
   };
 }
@@ -101,14 +98,18 @@ export function computeQuorumMargins(status: ClusterReports): {
     ),
     { group: '', eligibleNodes: staying, needed: files.nodes, failureDomainsNeeded: files.domains },
   ];
-  const writable = new Set(
-    status.members.filter((member) => isUp(member) && diskFailureOf(member.state) === null).map(({ id }) => id),
+  const writable = new Map(
+    status.members
+      .filter((member) => isUp(member) && diskFailureOf(member.state) === null)
+      .map(({ id, state }) => [id, state]),
   );
-  const isUsable = (id: string, group: string) =>
-    writable.has(id) &&
-    !replicasOf(status, group).some(
-      (replica) => replica.id === id && (replica.state.repairing || replica.state.installing),
-    );
+  const isUsable = (id: string, group: string) => {
+    const state = writable.get(id);
+    if (!state || group === '') return writable.has(id);
+    // A supposed voter without a replica is still starting, or has left the group since the voters were reported.
+    const replica = state.groups[group];
+    return replica !== undefined && !replica.repairing && !replica.installing;
+  };
   // The voters of a group are unknown if none of its replicas responded.
   const known = quorums.filter(({ eligibleNodes }) => eligibleNodes.length > 0);
   const placementMargin = worstMargin(known.map((quorum) => failureMarginOf(quorum, quorum.eligibleNodes, zoneOf)));

@@ -20,7 +20,11 @@ describe('the failure tolerance from a node that has missed its own removal', ()
     for (const id of ['n1', 'n2']) cluster.kill(id);
     checker.check();
     const status = readStatus(cluster);
-    expect(status.members.map(({ condition }) => condition)).to.deep.equal(['down', 'down', 'up']);
+    expect(status.members.map(({ id, condition }) => `${id} ${condition}`)).to.deep.equal([
+      'n1 down',
+      'n2 down',
+      'n3 up',
+    ]);
     expect(computeTolerance(status)).to.include({ node_failures: 0, node_failures_left: null });
   });
 });

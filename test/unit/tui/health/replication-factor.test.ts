@@ -208,6 +208,14 @@ describe('failure tolerance reported by `status`', () => {
       expect(toleranceWith('n1 n2')).to.include({ node_failures: 0, zone_failures: 0, memory_write_failures: 0 });
     });
 
+  it('does not count a supposed voter that responds without a replica of the Raft group', () => {
+    const status = clusterStatusOf({ shardVoters: 'n1 n2 n3', downNodes: 'n1' });
+    const withoutShard = nodeState('n2', { groups: { c: groupState({ voters: FIVE_NODES }) } });
+    const members = status.members.map((member) => (member.id === 'n2' ? { ...member, state: withoutShard } : member));
+    expect(computeTolerance(status)).to.include({ node_failures: 1, node_failures_left: 0 });
+    expect(computeTolerance({ ...status, members })).to.include({ node_failures: 0, node_failures_left: null });
+  });
+
   it('accounts for files, which need a majority of all members', () => {
     const scenario = { shardVoters: 'n1 n2 n3', coordinationVoters: 'n1 n2 n3', downNodes: 'n4 n5' };
     expect(toleranceLines(scenario).at(-1)).to.equal(
