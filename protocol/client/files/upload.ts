@@ -28,6 +28,7 @@ const PROBED_CHUNK_BYTES_MIN = 16_384;
 const FAILOVER_CODES: ReadonlySet<ErrorCode> = new Set([
   'UNREACHABLE',
   'STOPPING',
+  'NO_LEADER',
   'NO_SPACE',
   'TOO_FEW_COPIES',
   'DEADLINE',

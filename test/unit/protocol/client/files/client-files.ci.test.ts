@@ -133,6 +133,12 @@ describe('client file storage', () => {
     });
   });
 
+  it('uploads to another node if a node is still starting, without retrying on that node', async () => {
+    files.chunkWriteErrorByNode.set('n1', 'NO_LEADER');
+    await put('a', pseudoRandomBytes(50_000));
+    expect([files.chunkWrites.map(([node]) => node), files.rejectedCount]).to.deep.equal([['n2'], 1]);
+  });
+
   it('keeps a chunk until two nodes have it, because a single node can be partitioned and lost', async () => {
     files.isolatedNodes.add('n1');
     const data = pseudoRandomBytes(50_000);
