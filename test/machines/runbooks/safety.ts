@@ -39,7 +39,8 @@ export async function awaitSafety(
     for (const machine of receivers) machine.limitIncomingBandwidth(FASTER_LINK_KBIT);
   }
   // `health` skips a node whose state does not cross the busy link in time. The cluster must survive even then.
-  const isSkipped = (await checked).trimEnd().endsWith('its state was not checked');
+  const lastAttempt = (await checked).split(/^survives /m).at(-1) ?? '';
+  const isSkipped = lastAttempt.includes('its state was not checked');
   verify(isSkipped || receivers.every(isComplete), 'the check has waited for the files on each node that it reached');
 }
 
