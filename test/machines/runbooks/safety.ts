@@ -40,8 +40,8 @@ export async function awaitSafety(
   }
   // `health` skips a node whose state does not cross the busy link in time. The cluster must survive even then.
   const lastAttempt = (await checked).split(/^survives /m).at(-1) ?? '';
-  const isSkipped = lastAttempt.includes('its state was not checked');
-  verify(isSkipped || receivers.every(isComplete), 'the check has waited for the files on each node that it reached');
+  const reached = receivers.filter(({ address }) => !lastAttempt.includes(`cannot reach it at ${address}:`));
+  verify(reached.every(isComplete), 'the check has waited for the files on each node that it reached');
 }
 
 /** Waits until the Raft groups survive a failure, and then until a check that ignores files would have passed. */
