@@ -8,6 +8,8 @@ import type { Run, Step } from './fixture.js';
 import { findChangedLimits } from './limits.js';
 
 const DIFFERENTIAL_DIRECTORY = join(import.meta.dirname, '../differential');
+/** The recorder runs the seeds of the first two itself, with `captureSeed`. The full tier only adds seeds. */
+const SKIPPED_TESTS = /^(differential|job-mix)\.|\.full\./;
 /** Larger runs, which come from boundary values and bulk tests, would take too much of the replay's time. */
 const RUN_BYTES_MAX = 150_000;
 
@@ -24,9 +26,8 @@ export function captureSeed(mode: string, runSeed: (seed: number) => unknown, se
  */
 export async function captureDirectedTests(): Promise<Run[]> {
   const mocha = new Mocha({ timeout: 0, reporter: 'dot' });
-  // The recorder runs the seeds of the two excluded tests itself, with `captureSeed`.
-  for (const file of readdirSync(DIFFERENTIAL_DIRECTORY).sort())
-    if (file.endsWith('.test.js') && !/^(differential|job-mix)\./.test(file))
+  for (const file of readdirSync(DIFFERENTIAL_DIRECTORY, { encoding: 'utf8', recursive: true }).sort())
+    if (file.endsWith('.test.js') && !SKIPPED_TESTS.test(basename(file)))
       mocha.addFile(join(DIFFERENTIAL_DIRECTORY, file));
   await mocha.loadFilesAsync();
   let topic = '';
@@ -37,6 +38,7 @@ export async function captureDirectedTests(): Promise<Run[]> {
     }),
   );
   if (failureCount > 0) throw new Error(`cannot record: ${failureCount} differential tests failed`);
+  if (runs.length === 0) throw new Error(`cannot record: ${DIFFERENTIAL_DIRECTORY} has no directed tests`);
   return runs.filter(isRecordable);
 }
 
