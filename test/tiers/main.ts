@@ -13,7 +13,7 @@ const program = new Command('node dist/test/tiers/main.js')
   .addArgument(new Argument('<tier...>', 'the tiers to run').choices(Object.keys(TIER_SCRIPTS)))
   .option('--failed', 'run only the files that failed or did not run last time', false)
   .option('--summary', 'print the summary of the last run, without running tests', false)
-  .showHelpAfterError('To select tests, run: npm run test:only -- <paths in dist/test> [--grep <pattern>]')
+  .showHelpAfterError('To select tests, run: npm run test:source -- <paths in test> [--grep <pattern>]')
   .parse();
 const { failed, summary } = program.opts<{ failed: boolean; summary: boolean }>();
 const tiers = program.args as Tier[];
