@@ -9,7 +9,7 @@ import {
 } from '../../protocol/schema/primitives/permissions.js';
 import type { Revocation } from './log-entries.js';
 import { findMissingPermission } from './permissions.js';
-import { type CommandId, type Effects, type Outcome, type Position, rejection } from './service.js';
+import { type CommandId, type Effects, type Position, type Rejection, rejection } from './service.js';
 
 export interface Claim {
   readonly session: number;
@@ -86,7 +86,7 @@ export function isForbiddenBy(permissions: readonly Permission[], requirement: A
   return findMissingPermission(permissions, [requirement], () => true) !== undefined;
 }
 
-export function rejectRevokedWait({ requirement }: Claim): Outcome {
+export function rejectRevokedWait({ requirement }: Claim): Rejection {
   const needs = formatRequirement(requirement);
   return rejection('FORBIDDEN', `the permission \`${needs}\` was revoked while the command waited`, { needs });
 }

@@ -1,18 +1,19 @@
 /** Fast paths for encoding and decoding every enqueue and dequeue. Tests compare them with the general codec. */
-import { decode, encode } from '../../protocol/encoding/codec.js';
+import { decode } from '../../protocol/encoding/codec.js';
 import { MsgpackReader } from '../../protocol/encoding/reader.js';
 import { encodedBinarySize, encodedUintSize, MsgpackWriter } from '../../protocol/encoding/writer.js';
 import { type FieldsOf, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
 import type { Argument } from '../../protocol/schema/primitives/params.js';
+import { type Encoded, encodeTyped, type ResultValue } from './encoded.js';
 
 const reader = new MsgpackReader('the argument');
 const readBytesItem = () => ({ body: reader.view(Number.POSITIVE_INFINITY) });
 const readIntegerItem = () => ({ wait_ms: reader.u32() });
 
 /** The MessagePack encodings of null, true and false. These buffers are shared, so never modify them. */
-export const NULL_VALUE = encode(null);
-export const TRUE_VALUE = encode(true);
-export const FALSE_VALUE = encode(false);
+export const NULL_VALUE = encodeTyped(null);
+export const TRUE_VALUE = encodeTyped(true);
+export const FALSE_VALUE = encodeTyped(false);
 
 /** Decodes an operation's argument as its handler receives it. Returns undefined if the body is not valid. */
 export function readArgument<N extends OperationName>(name: N, body: Buffer): FieldsOf<N> | undefined {
@@ -34,14 +35,16 @@ export function decodeWait(body: Buffer): FieldsOf<'queue.take'> | undefined {
   return reader.tryReadArray(body, 1, readIntegerItem);
 }
 
-export function writeInteger(value: number): Buffer {
-  return new MsgpackWriter(Buffer.allocUnsafe(encodedUintSize(value))).uint(value).view();
+export function writeInteger(value: number): Encoded<number> {
+  return new MsgpackWriter(Buffer.allocUnsafe(encodedUintSize(value))).uint(value).view() as Encoded<number>;
 }
 
+type MessageTuple = readonly [id: number, body: Buffer];
+
 /** Encodes a queue message as the MessagePack array [id, body]. */
-export function writeMessage(id: number, body: Buffer): Buffer {
+export function writeMessage(id: number, body: Buffer): Encoded<MessageTuple> {
   const out = new MsgpackWriter(Buffer.allocUnsafe(1 + encodedUintSize(id) + encodedBinarySize(body)));
-  return out.array(2).uint(id).bytes(body).view();
+  return out.array(2).uint(id).bytes(body).view() as Encoded<MessageTuple>;
 }
 
 export type DeliveryTuple = readonly [
@@ -53,7 +56,7 @@ export type DeliveryTuple = readonly [
 ];
 
 /** Encodes a list of at most 65,535 deliveries as MessagePack. */
-export function writeDeliveries(list: readonly DeliveryTuple[]): Buffer {
+export function writeDeliveries(list: readonly DeliveryTuple[]): Encoded<ResultValue<'queue.work'>> {
   let size = list.length < 16 ? 1 : 3;
   for (const [id, body, delivery, failures, properties] of list) {
     size += 1 + encodedUintSize(id) + encodedBinarySize(body) + encodedUintSize(delivery) + encodedUintSize(failures);
@@ -69,5 +72,5 @@ export function writeDeliveries(list: readonly DeliveryTuple[]): Buffer {
       .uint(failures);
     if (properties !== undefined) out.encoded(properties);
   }
-  return out.view();
+  return out.view() as Encoded<ResultValue<'queue.work'>>;
 }

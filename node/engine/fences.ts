@@ -7,7 +7,7 @@
 
 import { type Fence, formatFence } from '../../protocol/schema/fence.js';
 import type { ExemptionChanges } from './log-entries.js';
-import { type GroupResourceUsage, type Outcome, rejection } from './service.js';
+import { type GroupResourceUsage, type Rejection, rejection } from './service.js';
 import { indexBy } from './tables/indexes.js';
 import { numberRow } from './tables/stored-table.js';
 import { lowestKeyElement, type ReadonlyIndex, type Table } from './tables/table.js';
@@ -69,7 +69,7 @@ export class FencingTokens {
   }
 
   /** Checks a command's fencing token. Returns a rejection, or records the token and returns undefined. */
-  checkAndRecord(fence: Fence, index: number): Outcome | undefined {
+  checkAndRecord(fence: Fence, index: number): Rejection | undefined {
     const { lock, token } = fence;
     const highest = this.#highestTokenByLock.get(lock) ?? 0;
     const floor = this.floor(index);
@@ -123,7 +123,7 @@ export class FencingTokens {
 }
 
 /** Builds the `FENCED` rejection. `seen` is the highest token seen for the lock, or 0 if none is stored. */
-export function rejectStaleToken(fence: Fence, seen: number): Outcome {
+export function rejectStaleToken(fence: Fence, seen: number): Rejection {
   const reason = fence.token < seen ? `the newer token ${seen} has already been used` : 'it is no longer held';
   return rejection('FENCED', `fencing token ${formatFence(fence)} is stale: ${reason}`, { ...fence, seen });
 }

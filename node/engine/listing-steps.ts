@@ -17,12 +17,12 @@ const UNFINISHED = rejection(
  * Examines up to `names_max` further names, and returns the outcome once it is known. Log entries and checkpoints can
  * change the tables between two steps, so a step must not leave a scan open.
  */
-type ListingStep = (names_max: number, now: Instant) => Outcome | undefined;
+type ListingStep<B extends Buffer> = (names_max: number, now: Instant) => Outcome<B> | undefined;
 
-export function listInSteps(now: Instant, namesPerStep: number, step: ListingStep): Outcome {
+export function listInSteps<B extends Buffer>(now: Instant, namesPerStep: number, step: ListingStep<B>): Outcome<B> {
   if (isFencedRead(now))
     return step(now.rulesVersion >= RULES_V5 ? FENCED_NAMES_MAX : Number.POSITIVE_INFINITY, now) ?? UNFINISHED;
-  const resume = (later: Instant): Outcome => step(namesPerStep, later) ?? { ...UNFINISHED, resume };
+  const resume = (later: Instant): Outcome<B> => step(namesPerStep, later) ?? { ...UNFINISHED, resume };
   return resume(now);
 }
 

@@ -3,16 +3,16 @@
  * A page depends only on the rows that are added to it. Commands use pages too, so changing a limit here changes the
  * result of existing log entries (see `StateMachineRules`).
  */
-import { encode } from '../../protocol/encoding/codec.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { type Outcome, rejection, result } from './service.js';
+import type { Encoded } from './encoded.js';
+import { encodeResult, type Outcome, rejection } from './service.js';
 
 /** Maximum encoded size of a page's rows. The rest of the frame is reserved for the message around the list. */
 export const PAGE_BYTES_MAX = LIMITS.frame_bytes_max - 8192;
 /** Maximum number of MessagePack items in a page's rows. The rest is reserved for the message around the list. */
 export const PAGE_ITEMS_MAX = LIMITS.items_max - 64;
 
-export class ResponsePage<Row = unknown> {
+export class ResponsePage<Row> {
   readonly rows: Row[] = [];
   readonly #rows_max: number;
   readonly #bytes_max: number;
@@ -73,9 +73,13 @@ export function fillPage<Row>(source: Iterable<Row>, rows_max: number, bytes_max
 }
 
 /** Lists the first `rows_max` rows or fails with `TOO_BIG` and `advice`, as clients take a short list as complete. */
-export function listAllOrReject(source: Iterable<unknown>, rows_max: number, advice: string): Outcome {
+export function listAllOrReject<Row>(
+  source: Iterable<Row>,
+  rows_max: number,
+  advice: string,
+): Outcome<Encoded<readonly Row[]>> {
   const { rows, hasMore } = fillPage(source, rows_max);
-  if (!hasMore || rows.length >= rows_max) return result(encode(rows));
+  if (!hasMore || rows.length >= rows_max) return encodeResult(rows);
   return rejection('TOO_BIG', `the list does not fit in one response (maximum: ${rows.length} rows): ${advice}`);
 }
 

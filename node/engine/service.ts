@@ -1,13 +1,15 @@
 /** The interface between a Raft group's state machine and its services. Services are pure and deterministic. */
 
-import { clipText } from '../../protocol/encoding/fields.js';
+import { clipText, type FieldValue } from '../../protocol/encoding/fields.js';
 import { CODES, type ErrorCode, type ErrorDetails } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { METRICS, MetricName } from '../../protocol/schema/metrics.js';
+import type { OperationName } from '../../protocol/schema/operations.js';
 import type { MetricDeclaration } from '../../protocol/schema/primitives/metric.js';
 import type { Decoded } from '../../protocol/schema/primitives/params.js';
 import type { ServiceDeclaration } from '../../protocol/schema/services/service.js';
 import type { ChangeFeed } from './change-feed.js';
+import { type Encoded, encodeTyped, type Immutable, type ResultValue } from './encoded.js';
 import type { InternalEntry } from './log-entries.js';
 import type { Table } from './tables/table.js';
 import type { WorkBudget } from './tables/work-budget.js';
@@ -67,37 +69,46 @@ export interface Position extends LogPosition, Instant {
  * sequence number and records its fencing token, but changes nothing else. Only lanes return `LANE_GAP`, `WINDOW_FULL`,
  * `RETRY` and `SESSION_EXPIRED`, which do not consume the number, so the client can resend or cancel the command.
  */
-export type Outcome =
-  | {
-      readonly form: 'result';
-      readonly bytes: Buffer;
-      /** If set, the service keeps this result until the session confirms that it arrived. See `Reservations`. */
-      readonly isReserved?: true;
-      /** Set if the command only repeated what was already so, which the audit log omits. It is never cached. */
-      readonly isUnchanged?: true;
-      /** Set for a batch of commands. Unlike `bytes`, `firstResponse` has error messages, and so is never cached. */
-      readonly batch?: { readonly firstResponse: Buffer; readonly parts: readonly CommandPart[] };
-    }
-  | {
-      readonly form: 'rejection';
-      readonly code: ErrorCode;
-      readonly message: string;
-      readonly details: ErrorDetails;
-      /** Set if a read is only unfinished. The node then runs this step later, instead of sending the rejection. */
-      readonly resume?: ReadStep;
-    }
-  /** The command is in a wait queue. `Effects.settle` sets its outcome later. */
-  | { readonly form: 'pending' };
+export type Outcome<B extends Buffer = Buffer> = Result<B> | ResumableRejection<B> | Pending;
 
-export type ReadStep = (now: Instant) => Outcome;
+/** An outcome whose result, if it has one, is what the operation `N` declares. A plain `Outcome` is not one. */
+export type OutcomeOf<N extends OperationName> = Outcome<Encoded<ResultValue<N>>>;
+
+export interface Result<B extends Buffer = Buffer> {
+  readonly form: 'result';
+  readonly bytes: B;
+  /** If set, the service keeps this result until the session confirms that it arrived. See `Reservations`. */
+  readonly isReserved?: true;
+  /** Set if the command only repeated what was already so, which the audit log omits. It is never cached. */
+  readonly isUnchanged?: true;
+  /** Set for a batch of commands. Unlike `bytes`, `firstResponse` has error messages, and so is never cached. */
+  readonly batch?: { readonly firstResponse: B; readonly parts: readonly CommandPart[] };
+}
+
+export interface Rejection {
+  readonly form: 'rejection';
+  readonly code: ErrorCode;
+  readonly message: string;
+  readonly details: ErrorDetails;
+}
+
+interface ResumableRejection<B extends Buffer> extends Rejection {
+  /** Set if a read is only unfinished. The node then runs this step later, instead of sending the rejection. */
+  readonly resume?: ReadStep<B>;
+}
+
+/** The command is in a wait queue. `Effects.settle` sets its outcome later. */
+export interface Pending {
+  readonly form: 'pending';
+}
+
+export type ReadStep<B extends Buffer = Buffer> = (now: Instant) => Outcome<B>;
 
 /** One command of a batch. Request metrics count it as if it had been sent alone. */
 export interface CommandPart {
   readonly operation: number;
   readonly outcome: Outcome;
 }
-
-export type Rejection = Extract<Outcome, { form: 'rejection' }>;
 
 export interface Command {
   readonly session: number;
@@ -118,8 +129,11 @@ export interface CommandId {
 
 /** The side effects and session queries that are available to a service while an entry is applied. */
 export interface Effects {
-  /** Completes an earlier, waiting command. Must not be called for the current command or with a pending outcome. */
-  settle(session: number, lane: number, outcome: Outcome): void;
+  /**
+   * Completes an earlier, waiting command. Must not be called for the current command or with a pending outcome. To
+   * pass a result, name the command's operation as `N`.
+   */
+  settle<N extends OperationName = never>(session: number, lane: number, outcome: NoInfer<OutcomeOf<N>>): void;
   /** Ends a session. After the current command, `onSessionsEnded` is called on every service. */
   endSession(session: number): void;
   /** Pushes a notice to a cache if its session is connected. Otherwise the cache gets the notice when it polls. */
@@ -181,18 +195,19 @@ export interface Reservations {
 }
 
 /**
- * The handler signatures for an operation with argument `A`. Handlers reject bad input and never throw. They are
- * declared as methods because only then does TypeScript allow services with different declarations in one list.
+ * The handler signatures for an operation with argument `A` and result `R`. Handlers reject bad input and never throw.
+ * They are methods because only then does TypeScript allow services with different declarations in one list.
  */
-interface HandlerSignatures<A> {
-  command(argument: A, command: Command, at: Position, effects: Effects): Outcome;
+interface HandlerSignatures<A, R> {
+  command(argument: A, command: Command, at: Position, effects: Effects): Outcome<Encoded<R>>;
   /** Serves a read from applied state. Ages in the response are relative to `now`. */
-  read(argument: A, request: Pick<Command, 'name'>, now: Instant): Outcome;
+  read(argument: A, request: Pick<Command, 'name'>, now: Instant): Outcome<Encoded<R>>;
 }
 
 export type Handlers<D extends ServiceDeclaration> = {
   readonly [N in keyof D['operations']]: HandlerSignatures<
-    Decoded<D['operations'][N]['argument']>
+    Decoded<D['operations'][N]['argument']>,
+    Immutable<FieldValue<D['operations'][N]['result']>>
   >[D['operations'][N]['kind']];
 };
 
@@ -238,7 +253,7 @@ export interface GroupService<D extends ServiceDeclaration = ServiceDeclaration>
   /** Applies an entry that a leader generated. Returns false if the entry is for another service. Never throws. */
   applyInternalEntry?(entry: InternalEntry, at: Position, effects: Effects): boolean;
   /** Returns the rejection of a command for any service that must not run in the present state. */
-  screen?(command: ProposedCommand): Outcome | undefined;
+  screen?(command: ProposedCommand): Rejection | undefined;
   /** Predicts the recalls that a proposed command will cause, so that they can be sent before it is committed. */
   predictNotices?(command: ProposedCommand): readonly CacheNotice[];
   /** Predicts the worker that a proposed command will notify of a job, so that its fetch can share the commit. */
@@ -274,14 +289,18 @@ export interface GroupService<D extends ServiceDeclaration = ServiceDeclaration>
   resourceUsage?(time: number): GroupResourceUsage;
 }
 
-export const PENDING: Outcome = { form: 'pending' };
+export const PENDING: Pending = { form: 'pending' };
 
-export function result(bytes: Buffer): Outcome {
+export function result<B extends Buffer>(bytes: B): Result<B> {
   return { form: 'result', bytes };
 }
 
+export function encodeResult<const R>(value: R): Result<Encoded<R>> {
+  return { form: 'result', bytes: encodeTyped(value) };
+}
+
 /** The result of an audited command that an application can repeat without effect. */
-export function changeResult(bytes: Buffer, hasChanged: boolean): Outcome {
+export function changeResult<B extends Buffer>(bytes: B, hasChanged: boolean): Result<B> {
   return hasChanged ? result(bytes) : { form: 'result', bytes, isUnchanged: true };
 }
 
@@ -295,9 +314,9 @@ export function rejection(
   return { form: 'rejection', code, message: message.length > max ? clipText(message, max) : message, details };
 }
 
-export const TOO_MANY_PENDING: Outcome = rejection('WAIT_LIMIT', 'this session has too many waiting commands');
+export const TOO_MANY_PENDING = rejection('WAIT_LIMIT', 'this session has too many waiting commands');
 
-export const TOO_MANY_UNCONFIRMED: Outcome = rejection(
+export const TOO_MANY_UNCONFIRMED = rejection(
   'WAIT_LIMIT',
   'this session has too many bytes of responses that the client has not confirmed',
 );

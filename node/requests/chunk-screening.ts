@@ -2,12 +2,13 @@
  * Keeps the references to chunked values out of the read results for a client that cannot download them, because it
  * would take a reference for the value. The state machine does the same for deliveries.
  */
-import { decode, encode } from '../../protocol/encoding/codec.js';
+import { decode } from '../../protocol/encoding/codec.js';
 import { parseReference, REFERENCE_PREFIX } from '../../protocol/schema/chunked-values.js';
 import { findOperation, type OperationName, type ResultOf } from '../../protocol/schema/operations.js';
 import { fromPairs, toPairs } from '../../protocol/schema/primitives/named-values.js';
 import { JOB_ROW } from '../../protocol/schema/services/queues/job-admin.js';
 import { QUEUE_NAMING, queueOrDefault } from '../../protocol/schema/services/queues/queue-model.js';
+import { type Encoded, encodeTyped, type ResultValue } from '../engine/encoded.js';
 import { type Command, type Outcome, rejection } from '../engine/service.js';
 import type { Requester } from '../network/client.js';
 import { encodeOutcome, type Replica } from '../replication/replicas/replica.js';
@@ -70,8 +71,8 @@ function hasReference(value: unknown): boolean {
 }
 
 /** An error would also stop the events of all later jobs. A listener reports missed events, and reads its jobs again. */
-function omitEvents(page: ResultOf<'queue.follow'>): Buffer {
+function omitEvents(page: ResultOf<'queue.follow'>): Encoded<ResultValue<'queue.follow'>> {
   const { events = [], missed = 0, ...rest } = fromPairs(page);
   const kept = events.filter((event) => !hasReference(event));
-  return encode(toPairs({ ...rest, missed: missed + events.length - kept.length, events: kept }));
+  return encodeTyped(toPairs({ ...rest, missed: missed + events.length - kept.length, events: kept }));
 }

@@ -2,10 +2,11 @@
  * Adds the contents of a small file to the reply of `file.read`. The state machine returns only the lookup, so that the
  * contents never reach the Raft log or a cached response. They are immutable, so they can be read after the lookup.
  */
-import { decode, encode } from '../../protocol/encoding/codec.js';
+import { decode } from '../../protocol/encoding/codec.js';
 import type { ArgumentOf, ResultOf } from '../../protocol/schema/operations.js';
 import { FILE_SERVICE, FIND_RESULT, STAT_RESULT } from '../../protocol/schema/services/files.js';
 import type { MessageOf } from '../../protocol/wire/messages.js';
+import { encodeTyped, type ResultValue } from '../engine/encoded.js';
 import type { NodeFiles } from '../files/node-files.js';
 import { type Requester, replaceResponse } from '../network/client.js';
 
@@ -31,7 +32,11 @@ export function withFileContents(client: Requester, read: MessageOf<'read'>, sou
     client.queueLargeResponse((done) =>
       source.files.readPromptly(root, (contents) => {
         // A commit can state a wrong size for its root, and a larger chunk would exceed the limit of the response.
-        client.respond(contents?.length === size ? { ...response, result: encode([found, contents]) } : response);
+        client.respond(
+          contents?.length === size
+            ? { ...response, result: encodeTyped<ResultValue<'file.read'>>([found, contents]) }
+            : response,
+        );
         done();
       }),
     );

@@ -23,6 +23,7 @@ import {
   type LogPosition,
   type OperationProvider,
   type Outcome,
+  type OutcomeOf,
   type Position,
   type ProposalIndexes,
   type ProposedCommand,
@@ -587,7 +588,7 @@ export class GroupMachine {
     return outcome;
   }
 
-  #confirmOutcomesReceived(session: number, sequences: readonly number[], at: Position): Outcome {
+  #confirmOutcomesReceived(session: number, sequences: readonly number[], at: Position): OutcomeOf<'lane.confirm'> {
     const lane = this.#lanes.find(session);
     if (lane !== undefined) {
       for (const sequence of sequences)

@@ -5,7 +5,7 @@ import type { ClaimSource } from '../engine/claims.js';
 import { hasBudget, withinBudget } from '../engine/entry-budget.js';
 import { FencedWaits } from '../engine/fenced-waits.js';
 import { rejectStaleToken } from '../engine/fences.js';
-import type { CommandId, Effects, GroupService, Outcome, Position } from '../engine/service.js';
+import type { CommandId, Effects, GroupService, Position, Rejection } from '../engine/service.js';
 import type { Tables } from '../engine/tables/tables.js';
 
 /** The waits that are removed between two tests of the work budget. Each can be in the wait queues of 128 keys. */
@@ -34,7 +34,7 @@ export class WaitingCommands {
     for (const service of this.#services) service.cancelWaits?.(commands, at, this.#effects);
   }
 
-  reject<C extends CommandId>(commands: readonly C[], at: Position, rejectionOf: (command: C) => Outcome): void {
+  reject<C extends CommandId>(commands: readonly C[], at: Position, rejectionOf: (command: C) => Rejection): void {
     if (commands.length > 0) this.remove(commands, at);
     for (const command of commands) this.#effects.settle(command.session, command.lane, rejectionOf(command));
   }

@@ -87,7 +87,11 @@ export function describeFailedIncrement(key: string, value: Buffer | null): stri
 }
 
 /** Returns the result of a write that has succeeded, as its operation declares it. `ttl_ms` is 0 for no expiry. */
-export function toWriteResult(write: CacheWrite, { value, version }: KeyState, ttl_ms: number): number[] {
+export function toWriteResult(
+  write: CacheWrite,
+  { value, version }: KeyState,
+  ttl_ms: number,
+): [version: number] | [version: number, counter: number, ttl_ms: number] {
   if ('by' in write) return [version, counterOf(value), ttl_ms];
   return ['keepsValue' in write && value === null ? 0 : version];
 }

@@ -1,7 +1,6 @@
 /** Stores the time at which the last complete backup finished. */
-import { encode } from '../../../protocol/encoding/codec.js';
 import { BACKUP_SERVICE } from '../../../protocol/schema/services/backups.js';
-import { type GroupService, type Handlers, result } from '../../engine/service.js';
+import { encodeResult, type GroupService, type Handlers } from '../../engine/service.js';
 import { numberRow } from '../../engine/tables/stored-table.js';
 import type { Table } from '../../engine/tables/table.js';
 import { numberKey } from '../../engine/tables/table-keys.js';
@@ -17,9 +16,9 @@ export class LastBackup implements GroupService<typeof BACKUP_SERVICE> {
       // Prefer the cluster's clock: a client clock that is ahead would hide missed backups from the alert.
       const time = Math.min(Math.floor(wall) || client_time, Number.MAX_SAFE_INTEGER);
       this.#table.put(BACKUP_TIME_KEY, time);
-      return result(encode(time));
+      return encodeResult(time);
     },
-    'backup.restore': () => result(encode(true)),
+    'backup.restore': () => encodeResult(true),
   };
 
   constructor(tables: Tables) {

@@ -4,7 +4,6 @@
  * waits. A recall is a marker on a cache's hold, and is resent until the cache complies.
  */
 
-import { encode } from '../../../protocol/encoding/codec.js';
 import { text } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import type { ArgumentOf, FieldsOf } from '../../../protocol/schema/operations.js';
@@ -30,10 +29,11 @@ import {
   type CacheNotices,
   type CommandId,
   type Effects,
+  encodeResult,
   type GroupResourceUsage,
   type GroupService,
   type Handlers,
-  type Outcome,
+  type OutcomeOf,
   type Position,
   type ProposedCommand,
   result,
@@ -93,11 +93,11 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
     'line.update': (argument, ...rest) => this.arbiter.request(toLineRequest['line.update'](argument), ...rest),
     'line.read': (_, ...rest) => this.arbiter.request(toLineRequest['line.read'](), ...rest),
     'line.give': ({ lines }, { session }, at, effects) =>
-      result(encode(lines.map((item) => this.#relinquishLine(session, item, at, effects)))),
+      encodeResult(lines.map((item) => this.#relinquishLine(session, item, at, effects))),
     'line.release': (_, { session }, at, effects) => {
       this.#releases.add(session, at);
       this.#freeReleasedLines(at, effects);
-      return result(encode([]));
+      return encodeResult([]);
     },
     'line.recover': (argument, { session }, at, effects) => this.#recoverFromBackup(session, argument, at, effects),
     'line.save': (argument, { session }, at) => this.#saveRecords(session, argument, at),
@@ -168,7 +168,12 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
   }
 
   /** Stores a backup replica's copies of writes by a cache whose session has ended, even if this shard is unaware. */
-  #recoverFromBackup(backup: number, argument: FieldsOf<'line.recover'>, at: Position, effects: Effects): Outcome {
+  #recoverFromBackup(
+    backup: number,
+    argument: FieldsOf<'line.recover'>,
+    at: Position,
+    effects: Effects,
+  ): OutcomeOf<'line.recover'> {
     const written = this.#writeNewerRecords(backup, argument, at);
     if (argument.last) this.#freeRecoveredLines(argument.owner, backup, '', at, effects);
     return result(writeInteger(written.length));
@@ -189,7 +194,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
   }
 
   /** Stores a backup replica's copies of writes by an unresponsive cache, which may be alive and change replicas. */
-  #saveRecords(backup: number, argument: FieldsOf<'line.save'>, at: Position): Outcome {
+  #saveRecords(backup: number, argument: FieldsOf<'line.save'>, at: Position): OutcomeOf<'line.save'> {
     const written = this.#writeNewerRecords(backup, argument, at);
     for (const key of written) this.#directory.backupFlushedVersions.put(key, this.#keys.versionOf(key));
     return result(writeInteger(written.length));

@@ -1,5 +1,4 @@
 /** Handles counters, expiry changes and ephemeral keys, and deletes the ephemeral keys of sessions that have ended. */
-import { encode } from '../../../protocol/encoding/codec.js';
 import { writeAccess } from '../../../protocol/schema/primitives/permissions.js';
 import { KEY_SERVICE } from '../../../protocol/schema/services/key-operations.js';
 import type { ChangeFeed } from '../../engine/change-feed.js';
@@ -7,11 +6,11 @@ import type { HoldClaim, HoldScan } from '../../engine/claims.js';
 import { hasBudget, withinBudget } from '../../engine/entry-budget.js';
 import {
   type Effects,
+  encodeResult,
   type GroupResourceUsage,
   type GroupService,
   type Handlers,
   type Position,
-  result,
 } from '../../engine/service.js';
 import { firstHoldsOf } from '../../engine/session-holds.js';
 import type { KeyBindings } from './key-bindings.js';
@@ -33,12 +32,11 @@ export class KeyService implements GroupService<typeof KEY_SERVICE> {
     'line.bind': (argument, ...rest) => this.#arbiter.request(toLineRequest['line.bind'](argument), ...rest),
     'line.unbind': (_, { session }, at, effects) => {
       this.onSessionsEnded([session], at, effects);
-      return result(encode(this.hasHolds(session)));
+      return encodeResult(this.hasHolds(session));
     },
     'line.lookup': (argument, { name }, now) => lookUpKey(this.#arbiter.directory, name, argument, now),
-    'line.binding': (_, { name }) => result(encode(this.#bindings.sessionOf(name))),
-    'line.unbound': ({ session, keys }) =>
-      result(encode(keys.filter((key) => !this.#bindings.isBoundTo(key, session)))),
+    'line.binding': (_, { name }) => encodeResult(this.#bindings.sessionOf(name)),
+    'line.unbound': ({ session, keys }) => encodeResult(keys.filter((key) => !this.#bindings.isBoundTo(key, session))),
   };
   readonly changes: ChangeFeed;
   readonly #arbiter: LineArbiter;

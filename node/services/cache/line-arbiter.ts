@@ -8,7 +8,6 @@ import {
   resolveWrite,
   toWriteResult,
 } from '../../../protocol/coherence/cache-write.js';
-import { encode } from '../../../protocol/encoding/codec.js';
 import type { FieldsOf } from '../../../protocol/schema/operations.js';
 import { EVICTABLE_MARKERS, HELD_LINE_STATE, TAKE_MODE } from '../../../protocol/schema/services/cache.js';
 import type { AwaitedLoad } from '../../../protocol/schema/services/loads.js';
@@ -18,11 +17,13 @@ import {
   type CacheNotice,
   type Command,
   type Effects,
+  encodeResult,
   type Outcome,
+  type OutcomeOf,
   PENDING,
   type Position,
+  type Rejection,
   rejection,
-  result,
   TOO_MANY_PENDING,
   TOO_MANY_UNCONFIRMED,
 } from '../../engine/service.js';
@@ -34,6 +35,8 @@ import {
   decodeLineRequest,
   isConflicting,
   LINE_PEEK,
+  type LineOperationName,
+  type LineOutcome,
   type LineRequest,
   recallLevelOf,
   stateAfterRecall,
@@ -57,7 +60,7 @@ export const TOO_MANY_KEYS = rejection(
   'this shard has reached its limit of keys or of cached copies: delete keys that are no longer needed',
 );
 /** Before `RULES_V7`, the result of `line.take` in mode X for a write-through key. It lacks the key's value. */
-const OWNERSHIP_REFUSED = result(encode([0, HELD_LINE_STATE.S, [null, 0, 0, NO_WRITERS], 0]));
+const OWNERSHIP_REFUSED = encodeResult([0, HELD_LINE_STATE.S, [null, 0, 0, NO_WRITERS], 0]);
 
 /** Runs a waiting transaction if it is first in the wait queues of all its keys. Returns those keys if it has run. */
 export type WaitingTransactionHook = (waiter: WaitingRequest, at: Position, effects: Effects) => readonly string[];
@@ -90,7 +93,8 @@ export class LineArbiter {
   }
 
   /** Serves a request immediately, or queues it behind earlier requests and the recall of conflicting copies. */
-  request(request: LineRequest, command: Command, at: Position, effects: Effects): Outcome {
+  request<Q extends LineRequest>(request: Q, command: Command, at: Position, effects: Effects): LineOutcome<Q>;
+  request(request: LineRequest, command: Command, at: Position, effects: Effects): OutcomeOf<LineOperationName> {
     const { name, session, lane, operation } = command;
     if ('take' in request && this.#refusesOwnership(name, request.take))
       return at.rulesVersion < RULES_V7
@@ -116,7 +120,7 @@ export class LineArbiter {
     return line !== undefined && (line.waiting.length > 0 || this.isBlocked(line, session, request));
   }
 
-  checkWaitLimits(key: string, bytes: number): Outcome | undefined {
+  checkWaitLimits(key: string, bytes: number): Rejection | undefined {
     const { key_waiters_max, cache_waiting_bytes_max } = this.limits;
     const isFull =
       (this.#lines.get(key)?.waiting.length ?? 0) >= key_waiters_max ||
@@ -144,22 +148,22 @@ export class LineArbiter {
   }
 
   /** `fields` must determine the outcome together with the key's value, whose position is never reused. */
-  #shareOutcome(
+  #shareOutcome<O extends Outcome>(
     key: string,
     value: Buffer | null,
     fields: readonly (string | number)[],
-    create: () => Outcome,
-  ): Outcome {
+    create: () => O,
+  ): O {
     const copy = () => {
       this.directory.work.spend(0, value?.length);
       return create();
     };
     if (this.#sharedOutcomes === undefined) return copy();
-    return getOrInsert(this.#sharedOutcomes, `${this.#keys.find(key)?.position} ${fields} ${key}`, copy);
+    return getOrInsert(this.#sharedOutcomes, `${this.#keys.find(key)?.position} ${fields} ${key}`, copy) as O;
   }
 
   /** The rejection of a write whose condition does not hold. A transaction's rejection names the key in its details. */
-  conflictOf(key: string, isTransaction = false): Outcome {
+  conflictOf(key: string, isTransaction = false): Rejection {
     const { value, version } = this.#keys.stateOf(key);
     return this.#shareOutcome(key, value, ['conflict', version, Number(isTransaction)], () => {
       const state = { version: value === null ? 0 : version, value: value === null ? null : Buffer.from(value) };
@@ -194,7 +198,7 @@ export class LineArbiter {
         continue;
       }
       const isServed = request !== undefined && effects.hasCapacity(session);
-      effects.settle(
+      effects.settle<LineOperationName>(
         session,
         lane,
         isServed ? this.#serveRequest(key, session, request, at, effects) : TOO_MANY_UNCONFIRMED,
@@ -239,7 +243,13 @@ export class LineArbiter {
     if (at.rulesVersion >= RULES_V4) this.#keys.renumberHugeVersion(key);
   }
 
-  #serveRequest(key: string, session: number, request: LineRequest, at: Position, effects: Effects): Outcome {
+  #serveRequest(
+    key: string,
+    session: number,
+    request: LineRequest,
+    at: Position,
+    effects: Effects,
+  ): OutcomeOf<LineOperationName> {
     if (recallLevelOf(request) === RECALL_LEVEL.share) this.#keys.evictionOrder.recordRead(key);
     this.prepareKey(key, at, effects);
     if ('take' in request)
@@ -248,12 +258,24 @@ export class LineArbiter {
     if ('lease' in request && !this.directory.loads.isHeld(key, session, request.lease)) return NOT_FILLED;
     if ('write' in request) return this.#applyWrite(key, request.write, request.binds ? session : 0, at);
     const { value, version } = this.#keys.stateOf(key);
-    if ('read' in request && request.read === 'ttl') return result(encode(value && this.#keys.ttlOf(key, at.date)));
-    return this.#shareOutcome(key, value, ['read', version], () => result(encode([value, version])));
+    if ('read' in request && request.read === 'ttl')
+      return encodeResult(value && this.#keys.ttlOf(key, at.date)) satisfies OutcomeOf<'line.ttl'>;
+    return this.#shareOutcome(
+      key,
+      value,
+      ['read', version],
+      (): OutcomeOf<'line.read'> => encodeResult([value, version]),
+    );
   }
 
   /** Grants a load lease, unless the key has a value, a lease, or an owner, whose writes the shard would not see. */
-  leaseIfMissing(key: string, session: number, ttl_ms: number, at: Position, awaited?: AwaitedLoad): Outcome {
+  leaseIfMissing(
+    key: string,
+    session: number,
+    ttl_ms: number,
+    at: Position,
+    awaited?: AwaitedLoad,
+  ): OutcomeOf<'line.load'> {
     const { loads } = this.directory;
     const mayExist = (this.#keys.find(key)?.position ?? 0) > 0 || (this.#lines.get(key)?.owner ?? 0) > 0;
     if (mayExist || loads.has(key)) return toVerdict('retry', 0, awaited);
@@ -264,7 +286,7 @@ export class LineArbiter {
     return take.mode === TAKE_MODE.X && this.directory.isWriteThrough(key);
   }
 
-  #grantLine(key: string, session: number, take: FieldsOf<'line.take'>, at: Position): Outcome {
+  #grantLine(key: string, session: number, take: FieldsOf<'line.take'>, at: Position): OutcomeOf<'line.take'> {
     if (this.#refusesOwnership(key, take))
       return at.rulesVersion < RULES_V7 ? OWNERSHIP_REFUSED : this.#resultWithoutGrant(key, at);
     const { mode, backup } = take;
@@ -292,21 +314,26 @@ export class LineArbiter {
     return this.#grantResult(key, at.index, isExclusive ? HELD_LINE_STATE.E : HELD_LINE_STATE.S, line.backup, at);
   }
 
-  #resultWithoutGrant(key: string, at: Position): Outcome {
+  #resultWithoutGrant(key: string, at: Position): OutcomeOf<'line.peek'> {
     return this.#grantResult(key, 0, HELD_LINE_STATE.S, 0, at);
   }
 
-  #grantResult(key: string, grant: number, state: number, backup: number, at: Position): Outcome {
+  #grantResult(key: string, grant: number, state: number, backup: number, at: Position): OutcomeOf<'line.take'> {
     const entry = this.#keys.find(key);
     const { value, version } = this.#keys.stateOf(key, entry);
     const writers = entry?.rank === undefined ? (entry?.writers ?? NO_WRITERS) : [EVICTABLE_MARKERS.granted];
-    const record = [value, version, this.#keys.ttlOf(key, at.date, entry), writers];
+    const record = [value, version, this.#keys.ttlOf(key, at.date, entry), writers] as const;
     const fields = ['grant', version, grant, state, backup];
-    return this.#shareOutcome(key, value, fields, () => result(encode([grant, state, record, backup])));
+    return this.#shareOutcome(key, value, fields, () => encodeResult([grant, state, record, backup]));
   }
 
   /** `boundSession` is the session to which the write binds the key, or 0. */
-  #applyWrite(key: string, write: CacheWrite, boundSession: number, at: Position): Outcome {
+  #applyWrite(
+    key: string,
+    write: CacheWrite,
+    boundSession: number,
+    at: Position,
+  ): OutcomeOf<'line.write' | 'line.increment'> {
     const { bindings } = this.directory;
     const entry = this.#keys.find(key);
     const current = this.#keys.stateOf(key, entry);
@@ -318,14 +345,14 @@ export class LineArbiter {
       this.directory.loads.end(key);
       this.directory.losses.forget(key);
     }
-    if (change === 'unchanged') return result(encode(toWriteResult(write, current, 0)));
+    if (change === 'unchanged') return encodeResult(toWriteResult(write, current, 0));
     if (entry === undefined && !this.hasRoomFor([[key, change.value]], at)) return TOO_MANY_KEYS;
     const { ephemeral_keys_max } = this.limits;
     if (boundSession > 0 && bindings.size >= ephemeral_keys_max && !bindings.has(key))
       return rejection('KEY_LIMIT', `ephemeral key limit reached (${ephemeral_keys_max} per shard): delete such a key`);
     const written = { value: change.value, version: this.applyChange(key, change, at, 'keepsValue' in write) };
     if (boundSession > 0) bindings.set(key, boundSession);
-    return result(encode(toWriteResult(write, written, 'by' in write ? this.#keys.ttlOf(key, at.date) : 0)));
+    return encodeResult(toWriteResult(write, written, 'by' in write ? this.#keys.ttlOf(key, at.date) : 0));
   }
 
   hasRoomFor(newKeys: readonly (readonly [key: string, value: Buffer | null, ...unknown[]])[], at: Position): boolean {

@@ -1,8 +1,8 @@
 /** Read-only queries on a shard's cache lines: outstanding recalls for caches, and listings for users. */
-import { encode } from '../../../protocol/encoding/codec.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import type { FieldsOf } from '../../../protocol/schema/operations.js';
 import { CACHE_SERVICE, KEY_NAMING, LINE_OWNERSHIP } from '../../../protocol/schema/services/cache.js';
+import type { ResultRow } from '../../engine/encoded.js';
 import { NULL_VALUE } from '../../engine/fast-codec.js';
 import { literalPrefixOf, matchesGlob } from '../../engine/glob.js';
 import { PermittedNames } from '../../engine/listing-scope.js';
@@ -10,7 +10,14 @@ import { listInSteps } from '../../engine/listing-steps.js';
 import { NameScan } from '../../engine/name-scan.js';
 import { ResponsePage } from '../../engine/paging.js';
 import { RULES_V4 } from '../../engine/rules.js';
-import { type CacheNotices, type Instant, type Outcome, rejection, result } from '../../engine/service.js';
+import {
+  type CacheNotices,
+  encodeResult,
+  type Instant,
+  type OutcomeOf,
+  rejection,
+  result,
+} from '../../engine/service.js';
 import type { CoherenceDirectory } from './directory.js';
 import { decodeLineRequest, isConflicting, stateAfterRecall } from './line-request.js';
 import { holdOf, type KeyRow, type LineRow, RECALL_LEVEL } from './rows.js';
@@ -25,9 +32,9 @@ export class CacheLineQueries {
     this.#directory = directory;
   }
 
-  watchRecalls(session: number): Outcome {
+  watchRecalls(session: number): OutcomeOf<'line.watch'> {
     const { recalls, orphans } = this.noticesOf(session, LIMITS.recalls_max);
-    return result(encode([recalls, orphans]));
+    return encodeResult([recalls, orphans]);
   }
 
   noticesOf(session: number, count_max = Number.POSITIVE_INFINITY): CacheNotices {
@@ -58,7 +65,7 @@ export class CacheLineQueries {
     }
   }
 
-  describeLine(key: string, date: number): Outcome {
+  describeLine(key: string, date: number): OutcomeOf<'line.find'> {
     if (!KEY_NAMING.isValid(key)) return rejection('INVALID', KEY_NAMING.rule);
     const entry = this.#directory.keys.find(key);
     const line = this.#directory.lines.get(key);
@@ -71,11 +78,17 @@ export class CacheLineQueries {
     const bytes = this.#directory.keys.valueOf(key)?.length ?? 0;
     const ttl_ms = this.#directory.keys.ttlOf(key, date, entry);
     const version = clampVersion(this.#directory.keys.versionOf(key));
-    return result(encode([version, ownershipOf(line), owner, backup, sharers, waiting.length, bytes, ttl_ms]));
+    return encodeResult([version, ownershipOf(line), owner, backup, sharers, waiting.length, bytes, ttl_ms]);
   }
 
-  listLines({ glob, after, limit }: FieldsOf<'line.list'>, now: Instant, scope = PermittedNames.ALL): Outcome {
-    const page = new ResponsePage(Math.min(limit, CACHE_SERVICE.limits.lines_per_command_max.value));
+  listLines(
+    { glob, after, limit }: FieldsOf<'line.list'>,
+    now: Instant,
+    scope = PermittedNames.ALL,
+  ): OutcomeOf<'line.list'> {
+    const page = new ResponsePage<ResultRow<'line.list'>>(
+      Math.min(limit, CACHE_SERVICE.limits.lines_per_command_max.value),
+    );
     const scan = new NameScan((from) => this.#directory.keys.scanAfter('', from), scope, literalPrefixOf(glob), after);
     return listInSteps(now, KEYS_PER_STEP, (keys_max) => {
       for (const [key, { version }] of scan.next(keys_max)) {
@@ -93,7 +106,7 @@ export class CacheLineQueries {
         ]);
       }
       // Clients take a short page of this operation as the last one.
-      return scan.isPaused && !page.isFull ? undefined : result(encode(page.rows));
+      return scan.isPaused && !page.isFull ? undefined : encodeResult(page.rows);
     });
   }
 
@@ -101,8 +114,10 @@ export class CacheLineQueries {
     { prefix, after, limit, loading }: FieldsOf<'line.keys'>,
     start: Instant,
     scope = PermittedNames.ALL,
-  ): Outcome {
-    const page = new ResponsePage(Math.min(limit, CACHE_SERVICE.limits.lines_per_command_max.value));
+  ): OutcomeOf<'line.keys'> {
+    const page = new ResponsePage<ResultRow<'line.keys'>>(
+      Math.min(limit, CACHE_SERVICE.limits.lines_per_command_max.value),
+    );
     const { keys, loads } = this.#directory;
     const rowsFrom = (from: string) => withKeys(keys.scanAfter('', from), loading ? loads.keysFrom(from) : []);
     const scan = new NameScan(rowsFrom, scope, prefix, after);
@@ -115,7 +130,7 @@ export class CacheLineQueries {
         page.add([key, isOwned || (loading && loads.has(key)) ? null : position > 0 && !hasExpired]);
       }
       // Clients continue after a short page of this operation, with a new timeout.
-      return scan.isPaused && page.rows.length === 0 ? undefined : result(encode(page.rows));
+      return scan.isPaused && page.rows.length === 0 ? undefined : encodeResult(page.rows);
     });
   }
 }

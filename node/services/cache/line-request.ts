@@ -5,6 +5,7 @@ import { encode } from '../../../protocol/encoding/codec.js';
 import { type FieldsOf, OPERATIONS } from '../../../protocol/schema/operations.js';
 import { HELD_LINE_STATE, TAKE_MODE } from '../../../protocol/schema/services/cache.js';
 import { readArgument } from '../../engine/fast-codec.js';
+import type { OutcomeOf } from '../../engine/service.js';
 import { EXPIRY_RECALL_OPERATION, type LineRow, RECALL_LEVEL, type WaitingRequest } from './rows.js';
 
 /** The envelope fields that turn a `line.take` into a `line.peek`. */
@@ -29,24 +30,39 @@ export type LineRequest =
 
 /** The request that each operation on one key makes. */
 export const toLineRequest = {
-  'line.take': (take: FieldsOf<'line.take'>): LineRequest => ({ take }),
-  'line.peek': (): LineRequest => ({ take: { mode: TAKE_MODE.S, backup: 0 }, peeks: true }),
-  'line.write': (write: FieldsOf<'line.write'>): LineRequest => ({ write }),
-  'line.update': (update: FieldsOf<'line.update'>): LineRequest => ({ write: toValueWrite(update) }),
-  'line.increment': (write: FieldsOf<'line.increment'>): LineRequest => ({ write }),
-  'line.expire': (expiry: FieldsOf<'line.expire'>): LineRequest => ({ write: { keepsValue: true, ...expiry } }),
-  'line.bind': (write: FieldsOf<'line.bind'>): LineRequest => ({ write, binds: true }),
-  'line.lease': (load: FieldsOf<'line.lease'>): LineRequest => ({ load }),
-  'line.load': (load: FieldsOf<'line.load'>): LineRequest => ({ load }),
-  'line.fill': ({ lease, ...change }: FieldsOf<'line.fill'>): LineRequest => ({
+  'line.take': (take: FieldsOf<'line.take'>) => ({ take }),
+  'line.peek': () => ({ take: { mode: TAKE_MODE.S, backup: 0 }, peeks: true }),
+  'line.write': (write: FieldsOf<'line.write'>) => ({ write }),
+  'line.update': (update: FieldsOf<'line.update'>) => ({ write: toValueWrite(update) }),
+  'line.increment': (write: FieldsOf<'line.increment'>) => ({ write }),
+  'line.expire': (expiry: FieldsOf<'line.expire'>) => ({ write: { keepsValue: true, ...expiry } }),
+  'line.bind': (write: FieldsOf<'line.bind'>) => ({ write, binds: true }),
+  'line.lease': (load: FieldsOf<'line.lease'>) => ({ load }),
+  'line.load': (load: FieldsOf<'line.load'>) => ({ load }),
+  'line.fill': ({ lease, ...change }: FieldsOf<'line.fill'>) => ({
     write: { ...change, condition: null },
     lease,
   }),
-  'line.read': (): LineRequest => ({ read: 'value' }),
-  'line.ttl': (): LineRequest => ({ read: 'ttl' }),
-};
+  'line.read': () => ({ read: 'value' }),
+  'line.ttl': () => ({ read: 'ttl' }),
+} satisfies Record<string, (argument: never) => LineRequest>;
 
-type LineOperationName = keyof typeof toLineRequest;
+export type LineOperationName = keyof typeof toLineRequest;
+
+/** The outcome of the request `Q`. A waiting request is decoded again, so `LineArbiter` chooses at run time. */
+export type LineOutcome<Q extends LineRequest> = OutcomeOf<
+  Q extends { take: unknown }
+    ? 'line.take'
+    : Q extends { load: unknown }
+      ? 'line.lease'
+      : Q extends { write: { by: unknown } }
+        ? 'line.increment'
+        : Q extends { write: unknown }
+          ? 'line.write'
+          : Q extends { read: 'ttl' }
+            ? 'line.ttl'
+            : 'line.read'
+>;
 
 const NAMES_BY_OPERATION = new Map(
   (Object.keys(toLineRequest) as LineOperationName[]).map((name) => [OPERATIONS[name].number, name]),

@@ -1,11 +1,10 @@
 /** Stores which session is loading each missing key, and the commands that wait for those loads. */
 
-import { encode } from '../../../protocol/encoding/codec.js';
 import { either, tuple, u32, u53 } from '../../../protocol/encoding/fields.js';
 import type { KeyLoad } from '../../../protocol/schema/node-state.js';
 import type { AwaitedLoad, LoadVerdict } from '../../../protocol/schema/services/loads.js';
 import { RULES_V9 } from '../../engine/rules.js';
-import { type Outcome, type Position, rejection, result } from '../../engine/service.js';
+import { encodeResult, type OutcomeOf, type Position, type Rejection, rejection } from '../../engine/service.js';
 import { indexBy } from '../../engine/tables/indexes.js';
 import { numberRow, type RowCodec, recordRow } from '../../engine/tables/stored-table.js';
 import type { ReadonlyIndex, Table } from '../../engine/tables/table.js';
@@ -30,11 +29,11 @@ export interface LoadWaiter extends Waiter {
 }
 
 /** Has no value, because 1,000 cached responses with a large one would exceed `lane_bytes_max`. */
-export function toVerdict(verdict: LoadVerdict, lease: number, awaited?: AwaitedLoad): Outcome {
-  return result(encode(awaited === undefined ? [verdict, lease] : [verdict, lease, awaited]));
+export function toVerdict(verdict: LoadVerdict, lease: number, awaited?: AwaitedLoad): OutcomeOf<'line.load'> {
+  return encodeResult(awaited === undefined ? [verdict, lease] : [verdict, lease, awaited]);
 }
 
-export const NOT_FILLED = result(encode([0]));
+export const NOT_FILLED = encodeResult([0]);
 
 const LEASE_FIELDS = either(tuple(u53, u53, u53), tuple(u53, u53, u53, u53));
 const LEASE_ROW: RowCodec<string, LoadLease> = {
@@ -115,13 +114,13 @@ export class LoadLeases {
     for (const [[, key]] of this.#bySession.scan([session, from], [session + 1, ''])) yield key;
   }
 
-  checkLimit(): Outcome | undefined {
+  checkLimit(): Rejection | undefined {
     const { loads_max } = this.#limits;
     if (this.size < loads_max) return undefined;
     return rejection('WAIT_LIMIT', `load limit reached (${loads_max} per shard): load fewer keys at a time`);
   }
 
-  grant(key: string, session: number, ttl_ms: number, at: Position, awaited?: AwaitedLoad): Outcome {
+  grant(key: string, session: number, ttl_ms: number, at: Position, awaited?: AwaitedLoad): OutcomeOf<'line.load'> {
     const grantedAt = at.rulesVersion >= RULES_V9 ? at.time : undefined;
     this.#leases.put(key, { session, id: at.index, deadline: at.time + ttl_ms, grantedAt });
     return toVerdict('granted', at.index, awaited);

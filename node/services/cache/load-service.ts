@@ -1,6 +1,5 @@
 /** Handles load leases. Their waiters are not in the key's wait queue, so they delay no read or write of the key. */
 
-import { encode } from '../../../protocol/encoding/codec.js';
 import type { FieldsOf, ResultOf } from '../../../protocol/schema/operations.js';
 import { type AccessRequirement, writeAccess } from '../../../protocol/schema/primitives/permissions.js';
 import { LOAD_SERVICE } from '../../../protocol/schema/services/loads.js';
@@ -10,13 +9,13 @@ import {
   type Command,
   type CommandId,
   type Effects,
+  encodeResult,
   type GroupResourceUsage,
   type GroupService,
   type Handlers,
-  type Outcome,
+  type OutcomeOf,
   PENDING,
   type Position,
-  result,
   TOO_MANY_PENDING,
   TOO_MANY_UNCONFIRMED,
 } from '../../engine/service.js';
@@ -46,9 +45,9 @@ export class LoadService implements GroupService<typeof LOAD_SERVICE> {
       if (isHeld) this.#loads.end(name, bypass ? at.index : 0);
       if (isHeld && failed && this.#loads.oneLoadWaiters.lengthOf(name) > 0) this.#loads.failures.put(name, at.index);
       this.#serveWaiters(name, at, effects);
-      return result(encode(isHeld));
+      return encodeResult(isHeld);
     },
-    'line.inspect': ({ keys }, _request, { time }) => result(encode(keys.map((key) => this.#inspect(key, time)))),
+    'line.inspect': ({ keys }, _request, { time }) => encodeResult(keys.map((key) => this.#inspect(key, time))),
   };
   readonly #arbiter: LineArbiter;
   readonly #loads: LoadLeases;
@@ -118,7 +117,7 @@ export class LoadService implements GroupService<typeof LOAD_SERVICE> {
     command: Command,
     at: Position,
     effects: Effects,
-  ): Outcome {
+  ): OutcomeOf<'line.lease'> {
     const { name, session, lane } = command;
     if (!this.#loads.has(name))
       return this.#arbiter.request(toLineRequest['line.lease'](argument), command, at, effects);
@@ -146,8 +145,9 @@ export class LoadService implements GroupService<typeof LOAD_SERVICE> {
         queue.remove(waiter);
         if (!effects.hasCapacity(session)) effects.settle(session, lane, TOO_MANY_UNCONFIRMED);
         else if (mustBypass || nextLease > 0)
-          effects.settle(session, lane, toVerdict(mustBypass ? 'bypass' : 'passed', 0, awaited));
-        else effects.settle(session, lane, this.#arbiter.leaseIfMissing(key, session, ttl_ms, at, awaited));
+          effects.settle<'line.load'>(session, lane, toVerdict(mustBypass ? 'bypass' : 'passed', 0, awaited));
+        else
+          effects.settle<'line.load'>(session, lane, this.#arbiter.leaseIfMissing(key, session, ttl_ms, at, awaited));
       }
     unserved.delete(key);
     failures.delete(key);

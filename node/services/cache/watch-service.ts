@@ -1,6 +1,5 @@
 /** Registers the watches of sessions, and recalls the watched keys from the caches that own them. */
 
-import { encode } from '../../../protocol/encoding/codec.js';
 import { text, tuple, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import type { FieldsOf } from '../../../protocol/schema/operations.js';
@@ -8,15 +7,17 @@ import { KEY_NAMING } from '../../../protocol/schema/services/cache.js';
 import { WATCH_SERVICE, watchAccess } from '../../../protocol/schema/services/watches.js';
 import type { ChangeFeed } from '../../engine/change-feed.js';
 import type { HoldClaim, HoldScan } from '../../engine/claims.js';
+import type { ResultRow } from '../../engine/encoded.js';
 import { hasBudget, withinBudget } from '../../engine/entry-budget.js';
 import { NULL_VALUE } from '../../engine/fast-codec.js';
 import { ResponsePage } from '../../engine/paging.js';
 import {
   type Effects,
+  encodeResult,
   type GroupResourceUsage,
   type GroupService,
   type Handlers,
-  type Outcome,
+  type OutcomeOf,
   type Position,
   rejection,
   result,
@@ -46,7 +47,7 @@ export class WatchService implements GroupService<typeof WATCH_SERVICE> {
       return result(NULL_VALUE);
     },
     'watch.changes': (argument, _query, { date }) =>
-      result(encode(readWatchPage(this.#arbiter.directory, argument, date))),
+      encodeResult(readWatchPage(this.#arbiter.directory, argument, date)),
     'watch.list': (argument) => this.#list(argument),
   };
   readonly changes: ChangeFeed;
@@ -108,7 +109,7 @@ export class WatchService implements GroupService<typeof WATCH_SERVICE> {
     };
   }
 
-  #open(session: number, argument: FieldsOf<'watch.open'>, at: Position, effects: Effects): Outcome {
+  #open(session: number, argument: FieldsOf<'watch.open'>, at: Position, effects: Effects): OutcomeOf<'watch.open'> {
     const { id, target: name, prefix: isPrefix } = argument;
     if (!isPrefix && !KEY_NAMING.isValid(name)) return rejection('INVALID', KEY_NAMING.rule);
     const { watches_max } = this.#arbiter.limits;
@@ -124,13 +125,13 @@ export class WatchService implements GroupService<typeof WATCH_SERVICE> {
     return result(NULL_VALUE);
   }
 
-  #list({ after_session, after_id, most }: FieldsOf<'watch.list'>): Outcome {
-    const page = new ResponsePage(Math.min(most, WATCH_SERVICE.limits.watch_rows_max.value));
+  #list({ after_session, after_id, most }: FieldsOf<'watch.list'>): OutcomeOf<'watch.list'> {
+    const page = new ResponsePage<ResultRow<'watch.list'>>(Math.min(most, WATCH_SERVICE.limits.watch_rows_max.value));
     for (const [[session, id], [isPrefix, name]] of this.#watches.scan([after_session, after_id])) {
       if (session === after_session && id === after_id) continue;
       if (!page.add([session, id, name, isPrefix === 1])) break;
     }
-    return result(encode(page.rows));
+    return encodeResult(page.rows);
   }
 
   #close(watchKey: WatchKey): void {

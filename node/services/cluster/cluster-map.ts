@@ -2,7 +2,6 @@
  * The cluster map: the members, and each shard's target replicas. Members join and leave through commands. The leader
  * proposes placement changes with the state that they are based on, so a late or duplicate entry has no effect.
  */
-import { encode } from '../../../protocol/encoding/codec.js';
 import { list, text, u32, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import type { Avoidance } from '../../../protocol/schema/node-state.js';
@@ -16,16 +15,18 @@ import {
   type ZoneLookup,
 } from '../../../protocol/schema/primitives/replication.js';
 import { CLUSTER_SERVICE } from '../../../protocol/schema/services/cluster.js';
+import type { ResultRow, ResultValue } from '../../engine/encoded.js';
 import type { InternalEntry } from '../../engine/log-entries.js';
 import { fillPage, listAllOrReject } from '../../engine/paging.js';
 import {
+  encodeResult,
   type GroupResourceUsage,
   type GroupService,
   type Handlers,
-  type Outcome,
+  type OutcomeOf,
   type Position,
+  type Rejection,
   rejection,
-  result,
 } from '../../engine/service.js';
 import { numberRow, plainRow, type RowCodec, recordRow } from '../../engine/tables/stored-table.js';
 import type { Table } from '../../engine/tables/table.js';
@@ -69,7 +70,7 @@ export class ClusterMap implements GroupService<typeof CLUSTER_SERVICE> {
   readonly handlers: Handlers<typeof CLUSTER_SERVICE> = {
     'member.join': (argument, _command, { index }) => {
       if (this.info === undefined) return rejection('NOT_FOUNDED');
-      return this.#membership.join(argument, index) ?? result(encode(this.#joinResponse(this.info, index)));
+      return this.#membership.join(argument, index) ?? encodeResult(this.#joinResponse(this.info, index));
     },
     'member.move': (argument, _command, { index }) => this.#membership.changeAddress(argument, index),
     'member.leave': ({ id, keep_files }, _command, { index }) => this.#leave(id, keep_files, index),
@@ -78,15 +79,15 @@ export class ClusterMap implements GroupService<typeof CLUSTER_SERVICE> {
     'member.page': ({ after, most }) => {
       const members = [...this.#membership.all()].filter(({ id }) => id > after);
       const { rows, hasMore } = fillPage(members.map(toMemberTuple), most);
-      return result(encode([rows, hasMore]));
+      return encodeResult([rows, hasMore]);
     },
     'member.zone': ({ id, zone }, _command, { index }) => this.#setZone(id, zone, index),
     'member.drain': ({ id, drained }, _command, at) =>
       this.#rejectNonMember(id, drained ? 'drain' : 'undo the drain of') ??
-      result(encode(this.#avoidances.setDrained(id, drained, at))),
+      encodeResult(this.#avoidances.setDrained(id, drained, at)),
     'member.slow': (verdict, _command, at) => this.#setSlow(verdict, at),
     'shard.replicas': ({ replicas }, _command, { index }) => this.#setReplicas(replicas, index),
-    'shard.map': () => result(encode([...this.placements()].map(toPlacementTuple))),
+    'shard.map': () => encodeResult([...this.placements()].map(toPlacementTuple)),
   };
 
   constructor(tables: Tables, limits?: MemberLimits) {
@@ -189,13 +190,13 @@ export class ClusterMap implements GroupService<typeof CLUSTER_SERVICE> {
     if (this.info !== undefined) this.#infoTable.put(INFO_ROW_KEY, { ...this.info, changedIndex: index });
   }
 
-  #leave(id: string, keepsFiles: boolean, index: number): Outcome {
-    const rejected = this.#membership.leave(id, index);
-    if (rejected !== undefined) return rejected;
+  #leave(id: string, keepsFiles: boolean, index: number): OutcomeOf<'member.leave'> {
+    const state = this.#membership.leave(id, index);
+    if (typeof state !== 'string') return state;
     const member = this.member(id);
     if (keepsFiles && member?.state === 'leaving') this.#fileKeepers.put(id, member.since);
     else this.#fileKeepers.delete(id);
-    return result(encode(member?.state));
+    return encodeResult(state);
   }
 
   #removeMember(id: string, since: number, index: number): void {
@@ -206,37 +207,40 @@ export class ClusterMap implements GroupService<typeof CLUSTER_SERVICE> {
     this.#avoidances.delete(id);
   }
 
-  #rejectNonMember(id: string, action: string): Outcome | undefined {
+  #rejectNonMember(id: string, action: string): Rejection | undefined {
     if ((this.member(id)?.state ?? 'removed') !== 'removed') return undefined;
     return rejection('UNKNOWN_NODE', `cannot ${action} ${id}: it is not a member`, { id });
   }
 
-  #setZone(id: string, zone: string, index: number): Outcome {
+  #setZone(id: string, zone: string, index: number): OutcomeOf<'member.zone'> {
     if (zone !== '' && !ZONE_PATTERN.test(zone)) return rejection('INVALID', `a zone must be ${ZONE_RULE}`);
     const rejected = this.#rejectNonMember(id, 'set the zone of');
     if (rejected !== undefined) return rejected;
-    if (zone === this.zoneOf(id)) return result(encode(false));
+    if (zone === this.zoneOf(id)) return encodeResult(false);
     if (zone === '') this.#zoneByMember.delete(id);
     else this.#zoneByMember.put(id, zone);
     this.#markChanged(index);
-    return result(encode(true));
+    return encodeResult(true);
   }
 
-  #setSlow({ id, slow, median_ms, tail_ms, others_ms, term }: FieldsOf<'member.slow'>, at: Position): Outcome {
+  #setSlow(
+    { id, slow, median_ms, tail_ms, others_ms, term }: FieldsOf<'member.slow'>,
+    at: Position,
+  ): OutcomeOf<'member.slow'> {
     const rejected = this.#rejectNonMember(id, 'change the slow verdict of');
     if (rejected !== undefined) return rejected;
     // A deposed leader's client resends its verdict to the successor, which may have judged newer evidence since.
-    if (term !== 0 && term !== at.term) return result(encode(false));
-    return result(encode(this.#avoidances.setSlow(id, slow ? { median_ms, tail_ms, others_ms } : null, at)));
+    if (term !== 0 && term !== at.term) return encodeResult(false);
+    return encodeResult(this.#avoidances.setSlow(id, slow ? { median_ms, tail_ms, others_ms } : null, at));
   }
 
-  #setReplicas(replicas: number, index: number): Outcome {
+  #setReplicas(replicas: number, index: number): OutcomeOf<'shard.replicas'> {
     const { info } = this;
     if (info === undefined) return rejection('NOT_FOUNDED');
     if (replicas < 1 || replicas > REPLICAS_MAX)
       return rejection('INVALID', `the replication factor must be 1 to ${REPLICAS_MAX}, got ${replicas}`);
     if (replicas !== info.copies) this.#infoTable.put(INFO_ROW_KEY, { ...info, copies: replicas, changedIndex: index });
-    return result(encode(info.copies));
+    return encodeResult(info.copies);
   }
 
   #bootstrap({ cluster, shards, copies, members }: InternalEntry & { kind: 'found' }, index: number): void {
@@ -249,7 +253,7 @@ export class ClusterMap implements GroupService<typeof CLUSTER_SERVICE> {
   }
 
   /** Returns what a joining node must know as of `index`. If the response is lost, a retry gets the same response. */
-  #joinResponse({ cluster, shards, initialMembers }: ClusterInfo, index: number): unknown {
+  #joinResponse({ cluster, shards, initialMembers }: ClusterInfo, index: number): ResultValue<'member.join'> {
     return [
       cluster,
       shards,
@@ -260,10 +264,10 @@ export class ClusterMap implements GroupService<typeof CLUSTER_SERVICE> {
   }
 }
 
-function toMemberTuple({ id, address, incarnation, state, since }: ClusterMember): unknown {
+function toMemberTuple({ id, address, incarnation, state, since }: ClusterMember): ResultRow<'member.list'> {
   return [id, address, incarnation, state, since];
 }
 
-function toPlacementTuple({ group, replicas, leader, epoch, settled }: Placement): unknown {
+function toPlacementTuple({ group, replicas, leader, epoch, settled }: Placement): ResultRow<'shard.map'> {
   return [group, replicas, leader, epoch, settled];
 }

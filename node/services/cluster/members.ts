@@ -3,7 +3,6 @@
  * node that lost its data, and so its votes, returned under its old ID, the cluster could split.
  */
 
-import { encode } from '../../../protocol/encoding/codec.js';
 import { oneOf, text, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { isAddress } from '../../../protocol/platform/address.js';
@@ -17,7 +16,13 @@ import {
 } from '../../../protocol/schema/services/cluster.js';
 import { isPrintable, isPrintableAscii } from '../../../protocol/util/printable.js';
 import type { JoiningNode } from '../../engine/log-entries.js';
-import { type GroupResourceUsage, type Outcome, rejection, result } from '../../engine/service.js';
+import {
+  encodeResult,
+  type GroupResourceUsage,
+  type OutcomeOf,
+  type Rejection,
+  rejection,
+} from '../../engine/service.js';
 import { indexBy } from '../../engine/tables/indexes.js';
 import { type RowCodec, recordRow } from '../../engine/tables/stored-table.js';
 import type { ReadonlyIndex, Table } from '../../engine/tables/table.js';
@@ -86,7 +91,7 @@ export class MemberTable {
   }
 
   /** Adds a node, cancels its removal or changes its address. Returns a rejection, or undefined on success. */
-  join(node: FieldsOf<'member.join'>, index: number): Outcome | undefined {
+  join(node: FieldsOf<'member.join'>, index: number): Rejection | undefined {
     const { id, address } = node;
     const existing = this.#rows.get(id);
     const rejected = this.#checkJoin(node, existing);
@@ -97,30 +102,30 @@ export class MemberTable {
   }
 
   /** Records the new address of a member, even a leaving one. The result is false if the node is not a member. */
-  changeAddress(node: FieldsOf<'member.join'>, index: number): Outcome {
+  changeAddress(node: FieldsOf<'member.join'>, index: number): OutcomeOf<'member.move'> {
     const { id, address } = node;
     const existing = this.#rows.get(id);
-    if (existing === undefined || existing.state === 'removed') return result(encode(false));
+    if (existing === undefined || existing.state === 'removed') return encodeResult(false);
     const rejected = this.#checkJoin(node, existing);
     if (rejected !== undefined) return rejected;
     if (existing.address !== address) this.#put({ ...existing, address }, index);
-    return result(encode(true));
+    return encodeResult(true);
   }
 
   /**
-   * Marks a member as leaving, or returns a rejection. It does not check that a quorum remains: the rows do not show
-   * which nodes are up, and each configuration change that moves a replica away needs a majority anyway.
+   * Marks a member as leaving, and returns its state or a rejection. It does not check that a quorum remains: the rows
+   * do not show which nodes are up, and each configuration change that moves a replica away needs a majority anyway.
    */
-  leave(id: string, index: number): Outcome | undefined {
+  leave(id: string, index: number): ClusterMember['state'] | Rejection {
     const existing = this.#rows.get(id);
     if (existing === undefined)
       return rejection('UNKNOWN_NODE', `node ${id} has never been a member of this cluster`, { id });
-    if (existing.state !== 'member') return undefined;
+    if (existing.state !== 'member') return existing.state;
     const hasOthers = [...this.current()].some((member) => member.state === 'member' && member.id !== id);
     if (!hasOthers)
       return rejection('LAST_MEMBER', `cannot remove ${id}: it is the last member of the cluster`, { id });
     this.#put({ ...existing, state: 'leaving' }, index);
-    return undefined;
+    return 'leaving';
   }
 
   /** Removes a leaving member, provided that `since` is the index of the entry that last made it a member. */
@@ -138,7 +143,7 @@ export class MemberTable {
     };
   }
 
-  #checkJoin(node: FieldsOf<'member.join'>, existing: ClusterMember | undefined): Outcome | undefined {
+  #checkJoin(node: FieldsOf<'member.join'>, existing: ClusterMember | undefined): Rejection | undefined {
     const { id, address, incarnation } = node;
     const { members_max, nodeIds_max } = this.#limits;
     if (!NODE_ID_PATTERN.test(id)) return rejection('INVALID', `a node ID must be ${NODE_ID_RULE}`);

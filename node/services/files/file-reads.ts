@@ -1,12 +1,12 @@
 /** Serves the reads of the file service: lookups, listings and version histories. */
-import { encode } from '../../../protocol/encoding/codec.js';
 import type { FieldsOf } from '../../../protocol/schema/operations.js';
 import { FILE_SERVICE } from '../../../protocol/schema/services/files.js';
+import type { Encoded, ResultRow, ResultValue } from '../../engine/encoded.js';
 import { PermittedNames } from '../../engine/listing-scope.js';
 import { isFencedRead, listInSteps } from '../../engine/listing-steps.js';
 import { NameScan } from '../../engine/name-scan.js';
 import { ResponsePage } from '../../engine/paging.js';
-import { type Handlers, type Instant, type Outcome, rejection, result } from '../../engine/service.js';
+import { encodeResult, type Handlers, type Instant, type Outcome, rejection } from '../../engine/service.js';
 import { type FileDescription, type FileVersionsRow, hashToBuffer, type VersionRow } from './rows.js';
 
 /** Bytes of paths and node IDs at which a `file.list` page ends. Replay of logged reads depends on this value. */
@@ -29,13 +29,18 @@ export interface FileRows {
 type Lookup = FieldsOf<'file.find'>;
 type Page = FieldsOf<'file.list'> & { readonly removed?: boolean };
 /** Builds the result for a version from its row of `file.find` or `file.list`. */
-type ResultBuilder = (row: unknown, version: VersionRow, file: FileVersionsRow, now: Instant) => unknown;
+type ResultBuilder<Row, R> = (row: Row, version: VersionRow, file: FileVersionsRow, now: Instant) => R;
+type FoundRow = NonNullable<ResultValue<'file.find'>>;
+type ListedRow = ResultRow<'file.list'>;
 
 export function createFileReads(source: FileRows) {
-  const plain: ResultBuilder = (row) => row;
-  const described: ResultBuilder = (row, { number }) => [row, source.descriptionOf(number)];
-  const dated: ResultBuilder = (row, ...found) => [row, datesOf(...found)];
-  const complete: ResultBuilder = (row, version, file, now) => [
+  const plain = <Row>(row: Row) => row;
+  const described: ResultBuilder<FoundRow, ResultValue<'file.look'>> = (row, { number }) => [
+    row,
+    source.descriptionOf(number),
+  ];
+  const dated: ResultBuilder<ListedRow, ResultRow<'file.scan'>> = (row, ...found) => [row, datesOf(...found)];
+  const complete: ResultBuilder<FoundRow, NonNullable<ResultValue<'file.stat'>>> = (row, version, file, now) => [
     row,
     source.descriptionOf(version.number),
     datesOf(version, file, now),
@@ -60,21 +65,26 @@ export function createFileReads(source: FileRows) {
  * A file expires with a log entry, so that all commands and reads agree on the instant. If that entry is due, the read
  * waits for it.
  */
-function readFile(
+function readFile<R>(
   source: FileRows,
   path: string,
   start: Instant,
-  read: (file: FileVersionsRow | undefined, now: Instant) => unknown,
-): Outcome {
-  const resume = (now: Instant): Outcome => {
+  read: (file: FileVersionsRow | undefined, now: Instant) => R,
+): Outcome<Encoded<R>> {
+  const resume = (now: Instant): Outcome<Encoded<R>> => {
     const file = source.fileAt(path);
     const mustWait = file !== undefined && isDue(file, now) && now.time - start.time < EXPIRY_WAIT_MS_MAX;
-    return mustWait && !isFencedRead(now) ? { ...EXPIRING, resume } : result(encode(read(file, now)));
+    return mustWait && !isFencedRead(now) ? { ...EXPIRING, resume } : encodeResult(read(file, now));
   };
   return resume(start);
 }
 
-function find(source: FileRows, { path, version: number }: Lookup, start: Instant, build: ResultBuilder): Outcome {
+function find<const R>(
+  source: FileRows,
+  { path, version: number }: Lookup,
+  start: Instant,
+  build: ResultBuilder<FoundRow, R>,
+): Outcome<Encoded<R | null>> {
   return readFile(source, path, start, (file, now) => {
     if (file === undefined || (number === 0 && file.deletionNumber > 0)) return null;
     const found = file.versions.find((version) => number === 0 || version.number === number);
@@ -84,19 +94,19 @@ function find(source: FileRows, { path, version: number }: Lookup, start: Instan
     const state = hashState === '' ? null : hashToBuffer(hashState);
     const age_ms = ageOf(found.createdAt, now);
     const missing = source.membersExcept(nodes);
-    const row = [found.number, hashToBuffer(root), size, sha256Of(found), state, age_ms, nodes, missing];
+    const row: FoundRow = [found.number, hashToBuffer(root), size, sha256Of(found), state, age_ms, nodes, missing];
     return build(row, found, file, now);
   });
 }
 
-function list(
+function list<Row>(
   source: FileRows,
   { prefix, after, limit, removed = false }: Page,
   start: Instant,
-  build: ResultBuilder,
+  build: ResultBuilder<ListedRow, Row>,
   scope = PermittedNames.ALL,
-): Outcome {
-  const page = new ResponsePage(Math.min(limit, FILE_SERVICE.limits.files_per_list_max.value));
+): Outcome<Encoded<Row[]>> {
+  const page = new ResponsePage<Row>(Math.min(limit, FILE_SERVICE.limits.files_per_list_max.value));
   let bytes = 0;
   const scan = new NameScan((from) => source.scan(from), scope, prefix, after);
   return listInSteps(start, LISTED_FILES_PER_STEP, (files_max, now) => {
@@ -107,17 +117,17 @@ function list(
       // A listing does not wait for the entry that expires a file, because further files can expire all the time.
       if (isRemoved !== removed || newest === undefined || isDue(file, now) || source.hasExpired(file)) continue;
       const nodes = source.nodesWith(newest);
-      const row = [path, newest.number, newest.size, sha256Of(newest), ageOf(newest.createdAt, now), nodes];
+      const row: ListedRow = [path, newest.number, newest.size, sha256Of(newest), ageOf(newest.createdAt, now), nodes];
       page.add(build(row, newest, file, now));
       bytes += Buffer.byteLength(path) + nodes.join(' ').length;
     }
-    return scan.isPaused ? undefined : result(encode(page.rows));
+    return scan.isPaused ? undefined : encodeResult(page.rows);
   });
 }
 
-function listVersions(file: FileVersionsRow | undefined, now: Instant): unknown[] {
+function listVersions(file: FileVersionsRow | undefined, now: Instant): ResultValue<'file.versions'> {
   if (file === undefined) return [];
-  const rows: unknown[] = file.versions.map((version) => [
+  const rows: ResultRow<'file.versions'>[] = file.versions.map((version) => [
     version.number,
     version.size,
     sha256Of(version),
@@ -127,7 +137,11 @@ function listVersions(file: FileVersionsRow | undefined, now: Instant): unknown[
   return rows;
 }
 
-function datesOf({ createdAt, modifiedAt }: VersionRow, { expiresAt }: FileVersionsRow, now: Instant): unknown {
+function datesOf(
+  { createdAt, modifiedAt }: VersionRow,
+  { expiresAt }: FileVersionsRow,
+  now: Instant,
+): ResultRow<'file.scan'>[1] {
   const estimate = Math.max(0, Math.min((now.wall ?? 0) - ageOf(createdAt, now), Number.MAX_SAFE_INTEGER));
   return [modifiedAt || estimate, expiresAt === 0 ? null : expiresAt - createdAt];
 }

@@ -3,7 +3,6 @@
  * them. Each change is one atomic log entry, and the contents of every visible version are on a quorum of members.
  */
 
-import { encode } from '../../../protocol/encoding/codec.js';
 import { findPathProblem } from '../../../protocol/schema/file-path.js';
 import type { RecentFile } from '../../../protocol/schema/node-state.js';
 import type { FieldsOf } from '../../../protocol/schema/operations.js';
@@ -24,11 +23,13 @@ import { hasBudget } from '../../engine/entry-budget.js';
 import { FALSE_VALUE, TRUE_VALUE } from '../../engine/fast-codec.js';
 import { RULES_V9, RULES_V10, StateMachineRules } from '../../engine/rules.js';
 import {
+  encodeResult,
   type GroupResourceUsage,
   type GroupService,
   type Handlers,
-  type Outcome,
+  type OutcomeOf,
   type Position,
+  type Rejection,
   rejection,
   result,
 } from '../../engine/service.js';
@@ -303,7 +304,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
 
   // ---- commands
 
-  #put(argument: FieldsOf<'file.put'>, at: Position, description: string): Outcome {
+  #put(argument: FieldsOf<'file.put'>, at: Position, description: string): OutcomeOf<'file.put'> {
     const { path, root, size, sha256, hash_state, staged_at, nodes, condition, expire_ms } = argument;
     const rejected =
       this.#checkWritable(path, condition) ?? this.#checkFileRoom(path, at) ?? this.#checkPathRoom(path, at);
@@ -342,7 +343,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     });
   }
 
-  #remove({ path, condition, purge }: FieldsOf<'file.remove'>, at: Position): Outcome {
+  #remove({ path, condition, purge }: FieldsOf<'file.remove'>, at: Position): OutcomeOf<'file.remove'> {
     if (purge) return this.#erase(path, condition, at);
     const row = this.#findExisting(path);
     if (row === undefined) return rejectMissingFile(path);
@@ -350,7 +351,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
   }
 
   /** Starts an erasure even if the path has no versions, because those that have expired can still be on the disks. */
-  #erase(path: string, condition: VersionCondition, at: Position): Outcome {
+  #erase(path: string, condition: VersionCondition, at: Position): OutcomeOf<'file.remove'> {
     const row = this.#fileAt(path);
     const conflict = this.#checkCondition(path, condition);
     if (conflict !== undefined) return row === undefined ? rejectMissingFile(path) : conflict;
@@ -360,7 +361,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     return versionResult(this.#nextChangeNumber());
   }
 
-  #move({ from, to, condition, expire_ms }: FieldsOf<'file.move'>, at: Position): Outcome {
+  #move({ from, to, condition, expire_ms }: FieldsOf<'file.move'>, at: Position): OutcomeOf<'file.move'> {
     const row = this.#findExisting(from);
     const [newest] = row?.versions ?? [];
     if (row === undefined || newest === undefined) return rejectMissingFile(from);
@@ -389,7 +390,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     this.#deleteVersions(newest);
   }
 
-  #revert({ path, version: number }: FieldsOf<'file.revert'>, at: Position): Outcome {
+  #revert({ path, version: number }: FieldsOf<'file.revert'>, at: Position): OutcomeOf<'file.revert'> {
     const row = this.#fileAt(path);
     const target = row?.versions.find((version) => version.number === number);
     if (row === undefined || target === undefined)
@@ -406,7 +407,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     return rejected ?? this.#addVersion(path, row.expiresAt, this.#copyVersion(target, path, at));
   }
 
-  #recordContentsReport({ node, up_to: upToVersion, missing }: FieldsOf<'file.holds'>): Outcome {
+  #recordContentsReport({ node, up_to: upToVersion, missing }: FieldsOf<'file.holds'>): OutcomeOf<'file.holds'> {
     const members = new Set([...this.#members()].map(({ id }) => id));
     for (const [id] of [...this.#reportByNode.scan()]) if (!members.has(id)) this.#reportByNode.delete(id);
     if (!members.has(node) || upToVersion > this.lastChangeNumber) return result(FALSE_VALUE);
@@ -414,7 +415,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     return result(TRUE_VALUE);
   }
 
-  #correctCopies({ node, held, missing }: FieldsOf<'file.copies'>): Outcome {
+  #correctCopies({ node, held, missing }: FieldsOf<'file.copies'>): OutcomeOf<'file.copies'> {
     const members = [...this.#members()].map(({ id }) => id);
     if (!members.includes(node)) return result(FALSE_VALUE);
     const correct = (number: number, isHeld: boolean) => {
@@ -433,25 +434,25 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     return result(TRUE_VALUE);
   }
 
-  #purge(upTo: number, at: Position): Outcome {
+  #purge(upTo: number, at: Position): OutcomeOf<'file.purge'> {
     this.#changeCounter.put(PURGED_AT_KEY, at.time);
-    return result(encode(this.#purgeFirst(this.#purgeQueue, at, (_, { deletionNumber }) => deletionNumber <= upTo)));
+    return encodeResult(this.#purgeFirst(this.#purgeQueue, at, (_, { deletionNumber }) => deletionNumber <= upTo));
   }
 
-  #checkWritable(path: string, condition: VersionCondition): Outcome | undefined {
+  #checkWritable(path: string, condition: VersionCondition): Rejection | undefined {
     const problem = findPathProblem(path);
     if (problem !== undefined) return rejection('BAD_PATH', `${path} ${problem}`, { path });
     return this.#checkCondition(path, condition);
   }
 
-  #checkFileRoom(path: string, { rulesVersion }: Position): Outcome | undefined {
+  #checkFileRoom(path: string, { rulesVersion }: Position): Rejection | undefined {
     const { files_max } = this.#limits;
     if (rulesVersion < RULES_V9 || this.#existingCount.value < files_max) return undefined;
     if (this.#fileByPath.get(path)?.deletionNumber === 0) return undefined;
     return rejectAtLimit(`${files_max} files per cluster`, 'remove files that are no longer needed');
   }
 
-  #checkPathRoom(path: string, { rulesVersion }: Position): Outcome | undefined {
+  #checkPathRoom(path: string, { rulesVersion }: Position): Rejection | undefined {
     const paths_max = rulesVersion >= RULES_V9 ? this.#limits.paths_max : this.#limits.files_max;
     if (this.#fileByPath.size < paths_max || this.#fileByPath.get(path) !== undefined) return undefined;
     return rejectAtLimit(
@@ -461,7 +462,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
   }
 
   /** A version that takes no more room than the versions which it displaces is always accepted. */
-  #checkDescriptionRoom(path: string, description: string, { rulesVersion }: Position): Outcome | undefined {
+  #checkDescriptionRoom(path: string, description: string, { rulesVersion }: Position): Rejection | undefined {
     if (description === '') return undefined;
     const { described_max, description_bytes_max, versions_max } = this.#limits;
     if (rulesVersion < RULES_V9)
@@ -478,12 +479,12 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
   }
 
   /** Before `RULES_V9`, the description of a copied version is accepted even at the limit. */
-  #checkCopyRoom(path: string, version: VersionRow, at: Position): Outcome | undefined {
+  #checkCopyRoom(path: string, version: VersionRow, at: Position): Rejection | undefined {
     if (at.rulesVersion < RULES_V9) return undefined;
     return this.#checkDescriptionRoom(path, this.descriptionOf(version.number), at);
   }
 
-  #checkCondition(path: string, condition: VersionCondition): Outcome | undefined {
+  #checkCondition(path: string, condition: VersionCondition): Rejection | undefined {
     const current = this.newest(path)?.number ?? 0;
     if ((expectedVersion(condition) ?? current) === current) return undefined;
     const message =
@@ -493,7 +494,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     return rejection('CONFLICT', message, { version: current });
   }
 
-  #addVersion(path: string, expiresAt: number, newest: VersionRow): Outcome {
+  #addVersion(path: string, expiresAt: number, newest: VersionRow): OutcomeOf<'file.put'> {
     const previous = this.#fileByPath.get(path);
     const versions = [newest, ...(previous?.versions ?? [])];
     const dropped = versions.splice(previous && this.#hasExpired(previous) ? 1 : this.#limits.versions_max);
@@ -625,18 +626,18 @@ function expiryOf(expire_ms: number | null, { date }: Position): number | null {
   return expire_ms && Math.min(date + expire_ms, Number.MAX_SAFE_INTEGER);
 }
 
-function rejectAtLimit(limit: string, remedy: string): Outcome {
+function rejectAtLimit(limit: string, remedy: string): Rejection {
   return rejection('FILE_LIMIT', `file limit reached (${limit}): ${remedy}`);
 }
 
-function versionResult(number: number): Outcome {
-  return result(encode([number]));
+function versionResult(number: number): OutcomeOf<'file.put'> {
+  return encodeResult([number]);
 }
 
-function rejectInvalid(message: string): Outcome {
+function rejectInvalid(message: string): Rejection {
   return rejection('INVALID', message);
 }
 
-function rejectMissingFile(path: string): Outcome {
+function rejectMissingFile(path: string): Rejection {
   return rejection('NO_SUCH_FILE', `file ${path} does not exist`, { path });
 }

@@ -2,10 +2,17 @@
 import type { FieldsOf } from '../../../protocol/schema/operations.js';
 import { withinBudget } from '../../engine/entry-budget.js';
 import { RULES_V4 } from '../../engine/rules.js';
-import { type Command, type Outcome, rejection, result, TOO_MANY_PENDING } from '../../engine/service.js';
+import {
+  type Command,
+  type OutcomeOf,
+  type Rejection,
+  rejection,
+  result,
+  TOO_MANY_PENDING,
+} from '../../engine/service.js';
 import type { AcquireResult, LockCounts } from './counts.js';
 import { type DeadlockCycle, findCycle } from './deadlock.js';
-import type { ApplyContext, GrantRules } from './grant-rules.js';
+import type { ApplyContext, GrantOutcome, GrantRules } from './grant-rules.js';
 import {
   findHold,
   isConversion,
@@ -44,7 +51,15 @@ export class AcquireHandler {
   }
 
   /** Grants all requested locks or none. If they are unavailable and `wait_ms` > 0, the command waits for them. */
-  acquire(command: Command, argument: FieldsOf<'lock.acquire'>, context: ApplyContext, leaseKey = ''): Outcome {
+  acquire(command: Command, argument: FieldsOf<'lock.acquire'>, context: ApplyContext): OutcomeOf<'lock.acquire'>;
+  /** With a `leaseKey`, which must not be empty, the result of a grant is `REPEAT_LEASE_REQUEST`. */
+  acquire(
+    command: Command,
+    argument: FieldsOf<'lock.acquire'>,
+    context: ApplyContext,
+    leaseKey: string,
+  ): OutcomeOf<'lease.acquire'>;
+  acquire(command: Command, argument: FieldsOf<'lock.acquire'>, context: ApplyContext, leaseKey = ''): GrantOutcome {
     const { locks, wait_ms, hold_ms, delay_ms, birth, note, min_hold_ms } = argument;
     const { index } = context.at;
     const invalidReason = validateLocks(locks);
@@ -79,7 +94,7 @@ export class AcquireHandler {
   }
 
   /** Changes the mode of a held lock. A downgrade is immediate, and an upgrade can wait for up to `wait_ms`. */
-  convert(command: Command, argument: FieldsOf<'lock.convert'>, context: ApplyContext): Outcome {
+  convert(command: Command, argument: FieldsOf<'lock.convert'>, context: ApplyContext): OutcomeOf<'lock.convert'> {
     const { lock: name, mode, wait_ms, birth } = argument;
     const { index } = context.at;
     if (!isMode(mode)) return rejection('INVALID', INVALID_MODE_MESSAGE);
@@ -96,7 +111,8 @@ export class AcquireHandler {
     if (hold.mode === mode) return result(encodeGrant(lock, mode));
     const request = createRequest(command, owner, wait_ms, context, CONVERSION_OPTIONS);
     addItem(request, lock, mode, hold.mode);
-    return this.#grantOrWait(request, birth, wait_ms, context);
+    // `GrantRules.grant` chooses the result by the kind of the request.
+    return this.#grantOrWait(request, birth, wait_ms, context) as OutcomeOf<'lock.convert'>;
   }
 
   /** Breaks the suspected deadlocks that remain after all ending waits and holds have been removed. */
@@ -117,7 +133,7 @@ export class AcquireHandler {
     return effects.hasUnfinishedCleanup() || revocations.size > 0 || deadlines.nextTime() <= at.time;
   }
 
-  #grantOrWait(request: LockRequest, birthIndex: number, wait_ms: number, context: ApplyContext): Outcome {
+  #grantOrWait(request: LockRequest, birthIndex: number, wait_ms: number, context: ApplyContext): GrantOutcome {
     const limitError = this.#checkHoldLimits(request);
     if (limitError !== undefined) return this.#reject(request, limitError);
     const { owner } = request;
@@ -141,7 +157,7 @@ export class AcquireHandler {
     return this.#grantRules.wait(request, () => this.#breakDeadlocks(owner, context));
   }
 
-  #reject(request: LockRequest, outcome: Outcome, acquireResult: AcquireResult = 'refused'): Outcome {
+  #reject(request: LockRequest, outcome: Rejection, acquireResult: AcquireResult = 'refused'): Rejection {
     if (acquireResult === 'deadlock') this.#counts.deadlocks++;
     this.#counts.recordAcquire(request, acquireResult);
     return outcome;
@@ -171,7 +187,7 @@ export class AcquireHandler {
     }
   }
 
-  #checkHoldLimits({ session, items }: LockRequest): Outcome | undefined {
+  #checkHoldLimits({ session, items }: LockRequest): Rejection | undefined {
     const { locks_max, lock_holds_max, session_holds_max } = this.#limits;
     let newHolds = 0;
     let newLocks = 0;
@@ -192,7 +208,7 @@ export class AcquireHandler {
     return undefined;
   }
 
-  #checkWaitLimits({ session, items }: LockRequest, { effects }: ApplyContext): Outcome | undefined {
+  #checkWaitLimits({ session, items }: LockRequest, { effects }: ApplyContext): Rejection | undefined {
     const { lock_waiters_max, lock_queue_max } = this.#limits;
     if (!effects.canWait(session)) return TOO_MANY_PENDING;
     if (this.#tables.requests.size >= lock_waiters_max)
@@ -213,7 +229,7 @@ function findRequestInCycle({ edges, victim }: DeadlockCycle, owner: LockOwner):
   return edges.find(({ item }) => item.request.owner === owner)?.item.request ?? victim;
 }
 
-function lockLimitError(message: string): Outcome {
+function lockLimitError(message: string): Rejection {
   return rejection('LOCK_LIMIT', message);
 }
 

@@ -1,7 +1,7 @@
 /** Reads the leaders of applications' elections. An election has no state except the lock with its name. */
-import { encode } from '../../../protocol/encoding/codec.js';
 import { ELECTION_SERVICE } from '../../../protocol/schema/services/elections.js';
 import type { ChangeFeed } from '../../engine/change-feed.js';
+import { encodeTyped } from '../../engine/encoded.js';
 import { NULL_VALUE } from '../../engine/fast-codec.js';
 import { type GroupService, type Handlers, result } from '../../engine/service.js';
 import type { ClusterLockService } from './locks.js';
@@ -17,7 +17,7 @@ export class ElectionService implements GroupService<typeof ELECTION_SERVICE> {
     this.handlers = {
       'election.leader': ({ election }) => {
         const hold = locks.exclusiveHoldOf(election);
-        return result(hold ? encode([hold.lock.token, clientOf(hold.owner.session), hold.note]) : NULL_VALUE);
+        return result(hold ? encodeTyped([hold.lock.token, clientOf(hold.owner.session), hold.note]) : NULL_VALUE);
       },
     };
   }

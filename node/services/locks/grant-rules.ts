@@ -3,7 +3,7 @@ import { NULL_VALUE } from '../../engine/fast-codec.js';
 import { RULES_V10 } from '../../engine/rules.js';
 import {
   type Effects,
-  type Outcome,
+  type OutcomeOf,
   PENDING,
   type Position,
   result,
@@ -35,6 +35,9 @@ export interface ApplyContext {
   readonly effects: Effects;
 }
 
+type GrantOperation = 'lock.acquire' | 'lock.convert' | 'lease.acquire';
+export type GrantOutcome = OutcomeOf<GrantOperation>;
+
 /** The result with which `lease.acquire` asks its client to send the command again. */
 export const REPEAT_LEASE_REQUEST = result(NULL_VALUE);
 
@@ -51,7 +54,7 @@ export class GrantRules {
   readonly #grantable = new Set<LockRequest>();
   /** The current command's lock request, while `wait` runs. Its outcome is returned directly, not via `settle`. */
   #currentRequest: LockRequest | undefined;
-  #currentOutcome: Outcome = PENDING;
+  #currentOutcome: GrantOutcome = PENDING;
 
   constructor(state: LockTables, counts: LockCounts, rejections: LockRejections) {
     this.state = state;
@@ -68,16 +71,17 @@ export class GrantRules {
   }
 
   /** Grants all locks of a request, and returns the response to its command. */
-  grant(request: LockRequest, { at }: ApplyContext): Outcome {
+  grant(request: LockRequest, { at }: ApplyContext): GrantOutcome {
     for (const item of request.items) this.#grantItem(item, at);
     if (request.leaseKey !== '') return REPEAT_LEASE_REQUEST;
     const [first] = request.items;
-    if (request.kind === 'convert' && first !== undefined) return result(encodeGrant(first.lock, heldModeOf(first)));
-    return result(encodeGrants(request.items, heldModeOf));
+    if (request.kind === 'convert' && first !== undefined)
+      return result(encodeGrant(first.lock, heldModeOf(first))) satisfies OutcomeOf<'lock.convert'>;
+    return result(encodeGrants(request.items, heldModeOf)) satisfies OutcomeOf<'lock.acquire'>;
   }
 
   /** Enqueues the current command's request, then calls `breakDeadlocks`, which can fail or grant it immediately. */
-  wait(request: LockRequest, breakDeadlocks: () => void): Outcome {
+  wait(request: LockRequest, breakDeadlocks: () => void): GrantOutcome {
     this.state.enqueue(request);
     this.#currentRequest = request;
     this.#currentOutcome = PENDING;
@@ -87,7 +91,7 @@ export class GrantRules {
   }
 
   /** Removes a lock request from its wait queues and responds to it with `outcome`. */
-  fail(request: LockRequest, outcome: Outcome, context: ApplyContext): void {
+  fail(request: LockRequest, outcome: GrantOutcome, context: ApplyContext): void {
     this.removeRequest(request, context.at.time);
     this.#respond(request, outcome, context);
   }
@@ -253,9 +257,9 @@ export class GrantRules {
     this.#respond(request, outcome, context);
   }
 
-  #respond(request: LockRequest, outcome: Outcome, { effects }: ApplyContext): void {
+  #respond(request: LockRequest, outcome: GrantOutcome, { effects }: ApplyContext): void {
     if (request === this.#currentRequest) this.#currentOutcome = outcome;
-    else effects.settle(request.session, request.lane, outcome);
+    else effects.settle<GrantOperation>(request.session, request.lane, outcome);
   }
 
   #grantItem({ request, lock, mode }: RequestItem, at: Position): void {

@@ -1,9 +1,8 @@
 /** Joins the holders and waiters of a lock with the processes of their sessions. */
 
-import { encode } from '../../../protocol/encoding/codec.js';
 import type { FieldsOf } from '../../../protocol/schema/operations.js';
 import { HOLDER_SERVICE } from '../../../protocol/schema/services/holders.js';
-import { type GroupService, type Handlers, type Instant, type Outcome, result } from '../../engine/service.js';
+import { encodeResult, type GroupService, type Handlers, type Instant, type OutcomeOf } from '../../engine/service.js';
 import type { SessionService } from '../sessions/sessions.js';
 import type { LockQueries } from './queries.js';
 
@@ -20,8 +19,8 @@ export class HolderService implements GroupService<typeof HOLDER_SERVICE> {
     this.#sessions = sessions;
   }
 
-  #describe(argument: FieldsOf<'lock.describe'>, now: Instant): Outcome {
+  #describe(argument: FieldsOf<'lock.describe'>, now: Instant): OutcomeOf<'lock.describe'> {
     const { value = null, parties = [] } = this.#locks.findPage(argument, now) ?? {};
-    return result(encode([value, this.#sessions.listProcesses(parties.map(([session]) => session))]));
+    return encodeResult([value, this.#sessions.listProcesses(parties.map(([session]) => session))]);
   }
 }

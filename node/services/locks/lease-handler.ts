@@ -4,7 +4,7 @@ import type { FieldsOf } from '../../../protocol/schema/operations.js';
 import { LEASE_SESSION } from '../../../protocol/schema/services/locks.js';
 import { firstItems } from '../../engine/entry-budget.js';
 import { NULL_VALUE } from '../../engine/fast-codec.js';
-import { type Command, type Outcome, rejection, result } from '../../engine/service.js';
+import { type Command, type OutcomeOf, type Rejection, rejection, result } from '../../engine/service.js';
 import type { AcquireHandler } from './acquire-handler.js';
 import { type ApplyContext, type GrantRules, REPEAT_LEASE_REQUEST } from './grant-rules.js';
 import { type HoldRecord, type Lease, type LockLimits, type LockRequest, minHoldEndOf, NO_MIN_HOLD } from './model.js';
@@ -30,7 +30,7 @@ export class LeaseHandler {
    * A wait ends with an ordinary hold, which the repeated command turns into the lease. A client that dies while it
    * waits therefore blocks the lock only until its session ends, and not for a whole lease.
    */
-  acquire(command: Command, argument: FieldsOf<'lease.acquire'>, context: ApplyContext): Outcome {
+  acquire(command: Command, argument: FieldsOf<'lease.acquire'>, context: ApplyContext): OutcomeOf<'lease.acquire'> {
     const { session, principal: user = '' } = command;
     const { lock: name, id, owner, mode, wait_ms, note } = argument;
     const existing = this.#tables.leases.get([user, id]);
@@ -61,12 +61,12 @@ export class LeaseHandler {
     return hold === undefined ? outcome : this.#begin(hold, user, argument, context);
   }
 
-  renew(command: Command, reference: LeaseReference, context: ApplyContext): Outcome {
+  renew(command: Command, reference: LeaseReference, context: ApplyContext): OutcomeOf<'lease.renew'> {
     const lease = this.#find(command, reference);
     return lease === undefined ? rejectUnknownLease(reference.lock) : this.#restart(lease, context);
   }
 
-  release(command: Command, reference: FieldsOf<'lease.release'>, context: ApplyContext): Outcome {
+  release(command: Command, reference: FieldsOf<'lease.release'>, context: ApplyContext): OutcomeOf<'lease.release'> {
     const lease = this.#find(command, reference);
     if (lease === undefined) return rejectUnknownLease(reference.lock);
     const hold = this.#holdOf(lease);
@@ -75,7 +75,12 @@ export class LeaseHandler {
     return result(NULL_VALUE);
   }
 
-  #begin(granted: HoldRecord, user: string, argument: FieldsOf<'lease.acquire'>, context: ApplyContext): Outcome {
+  #begin(
+    granted: HoldRecord,
+    user: string,
+    argument: FieldsOf<'lease.acquire'>,
+    context: ApplyContext,
+  ): OutcomeOf<'lease.acquire'> {
     const { lock, id, ttl_ms, min_hold_ms } = argument;
     if (this.#tables.revocationTimeOf(granted) < Number.POSITIVE_INFINITY) {
       this.#end(granted, context);
@@ -90,7 +95,7 @@ export class LeaseHandler {
     return this.#restart(lease, context);
   }
 
-  #restart(lease: Lease, { at }: ApplyContext): Outcome {
+  #restart(lease: Lease, { at }: ApplyContext): OutcomeOf<'lease.renew'> {
     const hold = this.#holdOf(lease);
     // The holder's clock can be slower than the leader's, and cluster time is rounded down.
     const expiresAt = at.time + Math.ceil(lease.ttl_ms / discountClockDrift(1)) + 1;
@@ -128,7 +133,7 @@ export class LeaseHandler {
 /** A user name contains no space. */
 const waitKeyOf = (user: string, id: string) => `${user} ${id}`;
 
-function rejectUnknownLease(lock: string): Outcome {
+function rejectUnknownLease(lock: string): Rejection {
   const message = `lock ${lock} has no such lease: it has expired, was released or revoked, or belongs to another user`;
   return rejection('NOT_HOLDER', message, { lock });
 }

@@ -1,6 +1,5 @@
 /** Stores events about a session's holds that it did not cause, such as revocations, until it confirms them. */
 
-import { encode } from '../../../protocol/encoding/codec.js';
 import { text, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import type { FieldsOf } from '../../../protocol/schema/operations.js';
@@ -9,10 +8,10 @@ import { withinBudget } from '../../engine/entry-budget.js';
 import {
   type CommandId,
   type Effects,
+  encodeResult,
   type Instant,
-  type Outcome,
+  type OutcomeOf,
   PENDING,
-  result,
   TOO_MANY_PENDING,
   TOO_MANY_UNCONFIRMED,
 } from '../../engine/service.js';
@@ -52,7 +51,7 @@ const EVENT_ROW: RowCodec<unknown, LockEventRow> = recordRow({
 const LISTENER_ROW: RowCodec<unknown, LockEventListener> = recordRow({ lane: u53, deadline: u53 });
 
 const SEQUENCE_KEY = 'news';
-const NO_EVENTS = result(encode([]));
+const NO_EVENTS = encodeResult([]);
 
 export class LockEvents {
   /** Lock events by (session, sequence number). All sessions share one sequence counter. */
@@ -104,12 +103,12 @@ export class LockEvents {
     { session, lane }: CommandId,
     { seq: confirmed, wait_ms }: FieldsOf<'lock.news'>,
     { at, effects }: ApplyContext,
-  ): Outcome {
+  ): OutcomeOf<'lock.news'> {
     for (const [key] of this.#events.scan([session, 0], [session, confirmed + 1])) this.#events.delete(key);
     const previous = this.#listenersBySession.get(session);
     if (previous !== undefined) {
       this.#listenersBySession.delete(session);
-      effects.settle(session, previous.lane, NO_EVENTS);
+      effects.settle<'lock.news'>(session, previous.lane, NO_EVENTS);
     }
     if (wait_ms === 0 || this.#countsBySession.has(session)) return this.#encodeEvents(session);
     if (!effects.canWait(session)) return TOO_MANY_PENDING;
@@ -124,7 +123,11 @@ export class LockEvents {
       if (listener === undefined) continue;
       this.#listenersBySession.delete(session);
       const hasCapacity = effects.hasCapacity(session);
-      effects.settle(session, listener.lane, hasCapacity ? this.#encodeEvents(session) : TOO_MANY_UNCONFIRMED);
+      effects.settle<'lock.news'>(
+        session,
+        listener.lane,
+        hasCapacity ? this.#encodeEvents(session) : TOO_MANY_UNCONFIRMED,
+      );
     }
     this.#sessionsToNotify = [];
   }
@@ -133,7 +136,7 @@ export class LockEvents {
     for (const [[deadline, session], { lane }] of withinBudget(at, this.#listenersByDeadline.scan())) {
       if (deadline > at.time) return;
       this.#listenersBySession.delete(session);
-      effects.settle(session, lane, NO_EVENTS);
+      effects.settle<'lock.news'>(session, lane, NO_EVENTS);
     }
   }
 
@@ -160,10 +163,10 @@ export class LockEvents {
     return lowestKeyElement(this.#listenersByDeadline);
   }
 
-  #encodeEvents(session: number): Outcome {
+  #encodeEvents(session: number): OutcomeOf<'lock.news'> {
     const rows = [...this.#events.scan([session, 0], [session + 1, 0])];
-    return result(
-      encode(rows.map(([[, seq], { kind, owner, lock, token, hold_ms }]) => [seq, kind, owner, lock, token, hold_ms])),
+    return encodeResult(
+      rows.map(([[, seq], { kind, owner, lock, token, hold_ms }]) => [seq, kind, owner, lock, token, hold_ms]),
     );
   }
 }

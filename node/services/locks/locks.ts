@@ -229,8 +229,8 @@ export class ClusterLockService implements GroupService<typeof LOCK_SERVICE> {
   }
 
   /** Wraps a command handler so that changed rows are written and lock events are delivered after it runs. */
-  #wrapHandler<A>(handle: (argument: A, command: Command, context: ApplyContext) => Outcome) {
-    return (argument: A, command: Command, at: Position, effects: Effects): Outcome => {
+  #wrapHandler<A, O extends Outcome>(handle: (argument: A, command: Command, context: ApplyContext) => O) {
+    return (argument: A, command: Command, at: Position, effects: Effects): O => {
       const outcome = handle(argument, command, { at, effects });
       this.#tables.flushRows();
       this.#events.deliver(effects);

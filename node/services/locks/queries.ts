@@ -1,15 +1,15 @@
 /** Read-only lock operations: inspect one lock, list locks, list wait-for edges and check a fencing token. */
 
-import { encode } from '../../../protocol/encoding/codec.js';
 import type { FieldsOf } from '../../../protocol/schema/operations.js';
 import { LOCK_SERVICE } from '../../../protocol/schema/services/locks.js';
 import { FIRST_CLAIM } from '../../engine/claims.js';
+import type { ResultRow, ResultValue } from '../../engine/encoded.js';
 import { literalPrefixOf, matchesGlob } from '../../engine/glob.js';
 import { PermittedNames } from '../../engine/listing-scope.js';
 import { listInSteps } from '../../engine/listing-steps.js';
 import { NameScan } from '../../engine/name-scan.js';
 import { ResponsePage } from '../../engine/paging.js';
-import { type Instant, type Outcome, result } from '../../engine/service.js';
+import { encodeResult, type Instant, type OutcomeOf } from '../../engine/service.js';
 import { compareStrings } from '../../engine/tables/table-keys.js';
 import { holdsFrom } from './holds.js';
 import {
@@ -54,13 +54,15 @@ export interface LockParty {
   readonly mode: Mode;
 }
 
-type PartyRow = readonly [session: number, ...rest: unknown[]];
+type FoundLock = NonNullable<ResultValue<'lock.find'>>;
+type HolderRow = FoundLock[2][number];
+type WaiterRow = FoundLock[3][number];
 
 interface LockPage {
   /** The result of `lock.find`. */
-  readonly value: unknown;
+  readonly value: FoundLock;
   /** The holders and waiters in `value`. */
-  readonly parties: readonly PartyRow[];
+  readonly parties: readonly (HolderRow | WaiterRow)[];
 }
 
 export class LockQueries {
@@ -72,8 +74,8 @@ export class LockQueries {
     this.#clientOf = clientOf;
   }
 
-  find(argument: FieldsOf<'lock.find'>, now: Instant): Outcome {
-    return result(encode(this.findPage(argument, now)?.value ?? null));
+  find(argument: FieldsOf<'lock.find'>, now: Instant): OutcomeOf<'lock.find'> {
+    return encodeResult(this.findPage(argument, now)?.value ?? null);
   }
 
   /** Returns the next holders and waiters of a lock that the client does not have yet. Both share one row limit. */
@@ -88,7 +90,7 @@ export class LockQueries {
     const frontItems = queue?.firstItems(skip_waiters + RESPONSE_ROWS_MAX - holders.length) ?? [];
     const waiters = frontItems.slice(skip_waiters).map((item) => this.#toWaiterRow(item, now.time));
     const delay_left_ms = delayOf(lock, EXCLUSIVE, now).left_ms;
-    const value = [name, token, holders, waiters, holds.length, waiting, delay_left_ms];
+    const value: FoundLock = [name, token, holders, waiters, holds.length, waiting, delay_left_ms];
     return { value, parties: [...holders, ...waiters] };
   }
 
@@ -109,8 +111,12 @@ export class LockQueries {
   }
 
   /** Lists locks in name order, starting after the name `after`. An empty glob matches all locks. */
-  list({ glob, session, limit, after }: FieldsOf<'lock.list'>, now: Instant, scope = PermittedNames.ALL): Outcome {
-    const page = new ResponsePage(Math.min(limit, RESPONSE_ROWS_MAX));
+  list(
+    { glob, session, limit, after }: FieldsOf<'lock.list'>,
+    now: Instant,
+    scope = PermittedNames.ALL,
+  ): OutcomeOf<'lock.list'> {
+    const page = new ResponsePage<ResultRow<'lock.list'>>(Math.min(limit, RESPONSE_ROWS_MAX));
     const isMatch = (name: string) => name > after && (glob === '' || matchesGlob(name, glob));
     if (session > 0) return this.#listHeldBy(session, (name) => scope.has(name) && isMatch(name), page, now);
     const scan = new NameScan((from) => this.#tables.locks.scan(from), scope, literalPrefixOf(glob), after);
@@ -119,13 +125,17 @@ export class LockQueries {
         if (page.isFull) break;
         if (isMatch(name)) page.add(toLockRow(lock));
       }
-      return scan.isPaused ? undefined : result(encode(page.rows));
+      return scan.isPaused ? undefined : encodeResult(page.rows);
     });
   }
 
   /** Lists wait-for edges by session. If no holder conflicts, the blocker is the nearest conflicting waiter ahead. */
-  listWaits({ limit, skip }: FieldsOf<'lock.waits'>, now: Instant, scope = PermittedNames.ALL): Outcome {
-    const page = new ResponsePage(Math.min(limit, RESPONSE_ROWS_MAX));
+  listWaits(
+    { limit, skip }: FieldsOf<'lock.waits'>,
+    now: Instant,
+    scope = PermittedNames.ALL,
+  ): OutcomeOf<'lock.waits'> {
+    const page = new ResponsePage<ResultRow<'lock.waits'>>(Math.min(limit, RESPONSE_ROWS_MAX));
     let toSkip = skip;
     let from: readonly [number, number] | undefined;
     return listInSteps(now, ROWS_PER_STEP, (requests_max) => {
@@ -134,7 +144,7 @@ export class LockQueries {
         from = key;
         if (examined++ === requests_max) return undefined;
         for (const item of items) {
-          if (page.isFull) return result(encode(page.rows));
+          if (page.isFull) return encodeResult(page.rows);
           if (item.alreadyHeld || !scope.has(item.lock.name)) continue;
           // Waiters times holders can be billions of rows, so skipped rows are only counted, never built.
           const count = countBlockers(item);
@@ -144,24 +154,24 @@ export class LockQueries {
           toSkip = Math.max(0, toSkip - count);
         }
       }
-      return result(encode(page.rows));
+      return encodeResult(page.rows);
     });
   }
 
   /** Responds with [whether the lock is held with `token`, the lock's current token]. */
-  checkFence({ lock: name, token }: FieldsOf<'lock.fence'>): Outcome {
+  checkFence({ lock: name, token }: FieldsOf<'lock.fence'>): OutcomeOf<'lock.fence'> {
     const lock = this.#tables.locks.get(name);
     const valid = lock !== undefined && lock.holds.length > 0 && lock.token === token;
-    return result(encode([valid, lock?.token ?? 0]));
+    return encodeResult([valid, lock?.token ?? 0]);
   }
 
-  #toHolderRow({ owner, mode, count, grantedAt, expiresAt, note }: HoldRecord, time: number): PartyRow {
+  #toHolderRow({ owner, mode, count, grantedAt, expiresAt, note }: HoldRecord, time: number): HolderRow {
     const { session, number } = owner;
     const left_ms = expiresAt > 0 ? Math.max(1, expiresAt - time) : 0;
     return [session, this.#clientOf(session), number, mode, count, Math.max(0, time - grantedAt), left_ms, note];
   }
 
-  #toWaiterRow(item: RequestItem, time: number): PartyRow {
+  #toWaiterRow(item: RequestItem, time: number): WaiterRow {
     const { session, owner, requestedAt, deadline } = item.request;
     const waited_ms = Math.max(0, time - requestedAt);
     const left_ms = Math.max(0, deadline - time);
@@ -169,7 +179,12 @@ export class LockQueries {
   }
 
   /** Holds are sorted by owner, so all of them are examined. Each step keeps the lowest locks, enough for one page. */
-  #listHeldBy(session: number, isMatch: (name: string) => boolean, page: ResponsePage, now: Instant): Outcome {
+  #listHeldBy(
+    session: number,
+    isMatch: (name: string) => boolean,
+    page: ResponsePage<ResultRow<'lock.list'>>,
+    now: Instant,
+  ): OutcomeOf<'lock.list'> {
     let locks = new Map<string, LockRecord>();
     let from = FIRST_CLAIM;
     return listInSteps(now, ROWS_PER_STEP, (holds_max) => {
@@ -182,7 +197,7 @@ export class LockQueries {
       locks = new Map([...locks].sort(([a], [b]) => compareStrings(a, b)).slice(0, RESPONSE_ROWS_MAX));
       if (examined > holds_max) return undefined;
       for (const lock of locks.values()) if (!page.add(toLockRow(lock))) break;
-      return result(encode(page.rows));
+      return encodeResult(page.rows);
     });
   }
 }
@@ -202,7 +217,7 @@ function toLockView(lock: LockRecord): LockView {
   };
 }
 
-function toLockRow(lock: LockRecord): unknown {
+function toLockRow(lock: LockRecord): ResultRow<'lock.list'> {
   const { name, token, holds, queue } = lock;
   const sessions: number[] = [];
   while (sessions.length < SESSIONS_PER_ROW_MAX) {

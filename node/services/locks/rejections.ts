@@ -4,7 +4,7 @@ import { LIMITS } from '../../../protocol/limits.js';
 import { type DeadlockSummary, describeCycle } from '../../../protocol/schema/deadlock-text.js';
 import type { DeadlockWait } from '../../../protocol/schema/node-state.js';
 import { LEASE_SESSION, lockModeName, lockModeWord } from '../../../protocol/schema/services/locks.js';
-import { type Instant, type Outcome, rejection } from '../../engine/service.js';
+import { type Instant, type Rejection, rejection } from '../../engine/service.js';
 import type { DeadlockCycle, WaitForEdge } from './deadlock.js';
 import { conflictingHolds, delayOf, isDelayed, type LockOwner, type LockRequest, type RequestItem } from './model.js';
 
@@ -22,21 +22,21 @@ export class LockRejections {
     this.#clientOf = clientOf;
   }
 
-  wouldBlock(request: LockRequest, now: Instant): Outcome {
+  wouldBlock(request: LockRequest, now: Instant): Rejection {
     const { message, details } = this.#describeConflict(request, now);
     return rejection('WOULD_BLOCK', message, details);
   }
 
-  timeout(request: LockRequest, now: Instant): Outcome {
+  timeout(request: LockRequest, now: Instant): Rejection {
     const { message, details } = this.#describeConflict(request, now);
     return rejection('LOCK_TIMEOUT', `${message}; timed out after ${now.time - request.requestedAt} ms`, details);
   }
 
-  notHolder(lock: string): Outcome {
+  notHolder(lock: string): Rejection {
     return rejection('NOT_HOLDER', `this owner does not hold lock ${lock}`, { lock });
   }
 
-  staleToken(lock: string, token: number): Outcome {
+  staleToken(lock: string, token: number): Rejection {
     return rejection('STALE_TOKEN', `stale fencing token: the current token of lock ${lock} is ${token}`, {
       lock,
       token,
@@ -44,11 +44,11 @@ export class LockRejections {
   }
 
   /** `cycle` consists of two shared holders that both wait to upgrade the same lock to exclusive mode. */
-  upgradeDeadlock(cycle: DeadlockCycle): Outcome {
+  upgradeDeadlock(cycle: DeadlockCycle): Rejection {
     return this.#deadlockError(cycle, 'upgrade', 'deadlock of two shared holders that both upgrade');
   }
 
-  deadlock(cycle: DeadlockCycle): Outcome {
+  deadlock(cycle: DeadlockCycle): Rejection {
     return this.#deadlockError(cycle, 'cycle', 'deadlock');
   }
 
@@ -64,7 +64,7 @@ export class LockRejections {
     return { cycle: waits, length: cycle.edges.length };
   }
 
-  #deadlockError(cycle: DeadlockCycle, reason: 'cycle' | 'upgrade', subject: string): Outcome {
+  #deadlockError(cycle: DeadlockCycle, reason: 'cycle' | 'upgrade', subject: string): Rejection {
     const message = `this request is the victim of a ${subject}: ${describeCycle(this.summarize(cycle), formatOwner)}`;
     const details = { reason, ...cycleDetails(rotateToVictim(cycle), cycle.victim.owner) };
     return rejection('DEADLOCK', clipText(message, LIMITS.message_length_max), details);

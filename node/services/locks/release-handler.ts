@@ -4,7 +4,7 @@ import type { FieldsOf } from '../../../protocol/schema/operations.js';
 import { LOCK_EVENT_KINDS, PERMISSION_LOST_EVENT } from '../../../protocol/schema/services/locks.js';
 import { hasBudget, withinBudget } from '../../engine/entry-budget.js';
 import { RULES_V7 } from '../../engine/rules.js';
-import { type Command, type Outcome, rejection, result } from '../../engine/service.js';
+import { type Command, type OutcomeOf, rejection, result } from '../../engine/service.js';
 import type { LockCounts } from './counts.js';
 import type { LockDeadline } from './deadlines.js';
 import type { ApplyContext, GrantRules } from './grant-rules.js';
@@ -32,7 +32,7 @@ export class ReleaseHandler {
   }
 
   /** Lowers the hold count by `times` (0: releases the lock fully). Responds with [mode, remaining count, token]. */
-  release({ session }: Command, argument: FieldsOf<'lock.release'>, context: ApplyContext): Outcome {
+  release({ session }: Command, argument: FieldsOf<'lock.release'>, context: ApplyContext): OutcomeOf<'lock.release'> {
     const { owner, lock: name, token, times, unused } = argument;
     const hold = this.#tables.holdOf(session, owner, name);
     if (hold === undefined) return this.#rejections.notHolder(name);
@@ -54,7 +54,7 @@ export class ReleaseHandler {
   }
 
   /** Revokes all holds of a lock. If `after_ms` > 0, the holders are notified and have that long to release it. */
-  revoke({ lock: name, after_ms }: FieldsOf<'lock.revoke'>, context: ApplyContext): Outcome {
+  revoke({ lock: name, after_ms }: FieldsOf<'lock.revoke'>, context: ApplyContext): OutcomeOf<'lock.revoke'> {
     const lock = this.#tables.locks.get(name);
     if (lock === undefined) return result(encodeIntegers([0, 0]));
     const { token } = lock;

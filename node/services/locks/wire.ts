@@ -4,11 +4,14 @@ import { MsgpackReader } from '../../../protocol/encoding/reader.js';
 import { createScratchBuffer, MsgpackWriter } from '../../../protocol/encoding/writer.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import type { FieldsOf } from '../../../protocol/schema/operations.js';
+import type { Encoded } from '../../engine/encoded.js';
 import { LOCK_LIMITS, type LockRecord, type RequestItem } from './model.js';
 import type { Mode } from './modes.js';
 
 const { name_length_max } = LIMITS;
 const { note_length_max, locks_per_request_max } = LOCK_LIMITS;
+
+type Grant = readonly [lock: string, mode: Mode, token: number];
 
 const scratch = createScratchBuffer();
 const reader = new MsgpackReader('the argument');
@@ -54,21 +57,21 @@ function readRelease(body: Buffer, itemCount: 4 | 5): FieldsOf<'lock.release'> |
   }));
 }
 
-export function encodeGrant(lock: LockRecord, mode: Mode): Buffer {
-  return writeGrant(new MsgpackWriter(scratch), lock, mode).copy();
+export function encodeGrant(lock: LockRecord, mode: Mode): Encoded<Grant> {
+  return writeGrant(new MsgpackWriter(scratch), lock, mode).copy() as Encoded<Grant>;
 }
 
-export function encodeGrants(items: readonly RequestItem[], heldModeOf: (item: RequestItem) => Mode): Buffer {
+export function encodeGrants(items: readonly RequestItem[], heldModeOf: (item: RequestItem) => Mode): Encoded<Grant[]> {
   const out = new MsgpackWriter(scratch).array(items.length);
   for (const item of items) writeGrant(out, item.lock, heldModeOf(item));
-  return out.copy();
+  return out.copy() as Encoded<Grant[]>;
 }
 
 /** Encodes a short list of integers from 0 to 2^53 - 1 as MessagePack. */
-export function encodeIntegers(integers: readonly number[]): Buffer {
+export function encodeIntegers<const T extends readonly number[]>(integers: T): Encoded<T> {
   const out = new MsgpackWriter(scratch).array(integers.length);
   for (const integer of integers) out.uint(integer);
-  return out.copy();
+  return out.copy() as Encoded<T>;
 }
 
 function writeGrant(out: MsgpackWriter, { name, token }: LockRecord, mode: Mode): MsgpackWriter {

@@ -1,6 +1,5 @@
 /** The queue service of a shard. A queue is only its messages, waiters and settings; without them it stores nothing. */
 
-import { encode } from '../../../protocol/encoding/codec.js';
 import type { FieldsOf } from '../../../protocol/schema/operations.js';
 import type { AccessRequirement } from '../../../protocol/schema/primitives/permissions.js';
 import { SCHEDULE } from '../../../protocol/schema/services/queues/queue-fields.js';
@@ -20,11 +19,13 @@ import {
   type Command,
   type CommandId,
   type Effects,
+  encodeResult,
   type GroupResourceUsage,
   type GroupService,
   type Handlers,
   type Instant,
   type Outcome,
+  type OutcomeOf,
   type Position,
   type Reservations,
   rejection,
@@ -45,6 +46,7 @@ import {
 import { emitEvent, followEvents } from './commands/event-pages.js';
 import { cancelJob } from './commands/job-commands.js';
 import {
+  ALL_STATE_NAMING,
   blockedCountField,
   getJobResult,
   getJobStatus,
@@ -172,7 +174,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
     'queue.return': this.wrapHandler((argument, context) => this.commands.returnUnstarted(argument, context)),
     'queue.redrive_page': this.wrapHandler(({ most, cursor }, context) => {
       const page = redrivePage(this.lifecycle, most, cursor, context);
-      return 'form' in page ? page : result(encode([page.count, page.next]));
+      return 'form' in page ? page : encodeResult([page.count, page.next]);
     }),
     'queue.discard': this.wrapHandler(({ id }, context) => cancelJob(this.lifecycle, id, context)),
     'queue.clear': this.wrapHandler(({ state, cursor }, context) =>
@@ -184,22 +186,22 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
       const isKnown = argument.changes.every(([name]) => QUEUE_SETTINGS[name].since <= at.rulesVersion);
       return isKnown ? this.#configure(argument, command, at, effects) : SETTING_NOT_AVAILABLE;
     },
-    'queue.settings': withQueueName((_, queue, now) => result(encode(this.lifecycle.settings.list(queue, now)))),
+    'queue.settings': withQueueName((_, queue, now) => encodeResult(this.lifecycle.settings.list(queue, now))),
     'queue.size': withQueueName((_, queue) => result(writeInteger(this.#messages.find(queue)?.readyCount ?? 0))),
     // Before `RULES_V4`, `delayed` includes blocked messages. This error makes the client fall back to `queue.look`.
     'queue.peek': withQueueName((argument, queue, now) =>
       now.rulesVersion < RULES_V4
         ? rejection('UNKNOWN_COMMAND')
-        : result(encode(peekMessages(this.lifecycle, queue, argument, true, now))),
+        : encodeResult(peekMessages(this.lifecycle, queue, argument, ALL_STATE_NAMING, now)),
     ),
     'queue.deliverable': withQueueName((_, queue) => {
       // Only a command repairs invalid priorities.
       const hasJob = hasDeliverable(this.lifecycle, queue) || this.#messages.find(queue)?.hasInvalidPriorities === true;
-      return result(encode(hasJob && availableConcurrency(this.lifecycle, queue) > 0));
+      return encodeResult(hasJob && availableConcurrency(this.lifecycle, queue) > 0);
     }),
     'queue.missing': withQueueName(({ ids }, queue) => {
       const messages = this.#messages.find(queue);
-      return result(encode(ids.filter((id) => messages?.find(id) === undefined)));
+      return encodeResult(ids.filter((id) => messages?.find(id) === undefined));
     }),
     'queue.list': (argument, _query, now) => listQueues(this.lifecycle, this.#waiters, this.schedules, argument, now),
     'queue.list_scoped': ({ patterns, listing }, _query, now) =>
@@ -207,16 +209,14 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
     'queue.find': withQueueName((_, queue, now) => {
       const { events, rates } = this.lifecycle;
       const row = queueStatsRow(this.lifecycle, this.#waiters, queue, now);
-      return result(
-        encode([
-          ...row,
-          events.retentionOf(queue),
-          rates.rateOf(queue),
-          ...blockedCountField(this.lifecycle, queue, now),
-        ]),
-      );
+      return encodeResult([
+        ...row,
+        events.retentionOf(queue),
+        rates.rateOf(queue),
+        ...blockedCountField(this.lifecycle, queue, now),
+      ]);
     }),
-    'queue.report': withQueueName(({ id }, queue, now) => result(encode(getJobStatus(this.lifecycle, queue, id, now)))),
+    'queue.report': withQueueName(({ id }, queue, now) => encodeResult(getJobStatus(this.lifecycle, queue, id, now))),
     'queue.enqueue_many': this.wrapHandler((argument, context) => this.commands.enqueueMany(argument, context)),
     'queue.line': this.wrapHandler((argument, context) => this.commands.produceToGroup(argument, context)),
     'queue.finish': this.wrapHandler((argument, context) => this.commands.acknowledgeWithResult(argument, context)),
@@ -363,8 +363,11 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
   }
 
   /** Returns a command handler that runs `handle` through `runOnQueue`. */
-  wrapHandler<A>(handle: (argument: A, context: QueueCommandContext) => Outcome, order: ServingOrder = 'ownFirst') {
-    return (argument: A, command: Command, at: Position, effects: Effects): Outcome =>
+  wrapHandler<A, O extends Outcome>(
+    handle: (argument: A, context: QueueCommandContext) => O,
+    order: ServingOrder = 'ownFirst',
+  ) {
+    return (argument: A, command: Command, at: Position, effects: Effects): O =>
       this.runOnQueue(command, at, effects, order, (context) => handle(argument, context));
   }
 
@@ -402,14 +405,14 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
     return true;
   }
 
-  setSchedule(queue: string, argument: FieldsOf<'schedule.set'>, at: Position): Outcome {
+  setSchedule(queue: string, argument: FieldsOf<'schedule.set'>, at: Position): OutcomeOf<'schedule.set'> {
     const { body } = SCHEDULE.toFields(argument.schedule);
     if (this.lifecycle.chunks.referenceIn(body) !== undefined) return CHUNKED_SCHEDULE;
     const rejection = this.#capacity.checkBodySize(body) ?? this.schedules.set(queue, argument, at);
     return rejection ?? result(TRUE_VALUE);
   }
 
-  #enqueue(queue: string, body: Buffer, at: Position, effects: Effects): Outcome {
+  #enqueue(queue: string, body: Buffer, at: Position, effects: Effects): OutcomeOf<'queue.enqueue'> {
     const rejection =
       this.lifecycle.checkBody(queue, body) ?? this.#capacity.checkAdd(queue, { messages: 1, bytes: body.length }, at);
     if (rejection !== undefined) return rejection;
@@ -425,7 +428,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
     command: Command,
     at: Position,
     effects: Effects,
-  ): Outcome {
+  ): OutcomeOf<'queue.work'> {
     if (visibility_ms > declaredLimits.visibility_ms_max.value) return INVALID_VISIBILITY_TIMEOUT;
     const queue = this.#prepareQueue(command, at);
     const stale = completeJobs(this.lifecycle, queue, acks, at);

@@ -1,8 +1,8 @@
 /** Read-only semaphore operations: inspect one semaphore, and list semaphores. */
-import { encode } from '../../../protocol/encoding/codec.js';
 import type { FieldsOf } from '../../../protocol/schema/operations.js';
 import { LOCK_SERVICE } from '../../../protocol/schema/services/locks.js';
 import { SEMAPHORE_PARTIES_MAX, SEMAPHORE_STATUS } from '../../../protocol/schema/services/semaphores.js';
+import type { ResultValue } from '../../engine/encoded.js';
 import { firstItems } from '../../engine/entry-budget.js';
 import { NULL_VALUE } from '../../engine/fast-codec.js';
 import { literalPrefixOf, matchesGlob } from '../../engine/glob.js';
@@ -10,7 +10,7 @@ import { PermittedNames } from '../../engine/listing-scope.js';
 import { listInSteps } from '../../engine/listing-steps.js';
 import { NameScan } from '../../engine/name-scan.js';
 import { ResponsePage } from '../../engine/paging.js';
-import { type Instant, type Outcome, result } from '../../engine/service.js';
+import { encodeResult, type Instant, type OutcomeOf, result } from '../../engine/service.js';
 import { compareStrings } from '../../engine/tables/table-keys.js';
 import type { SessionService } from '../sessions/sessions.js';
 import type { RequestDetails, SemaphoreTables } from './state.js';
@@ -31,48 +31,49 @@ export class SemaphoreQueries {
     this.#sessions = sessions;
   }
 
-  find(name: string): Outcome {
+  find(name: string): OutcomeOf<'sem.find'> {
     if (!this.#tables.exists(name)) return result(NULL_VALUE);
     const { limit, free, waiters } = this.#statusOf(name);
-    const holders = new ResponsePage(RESPONSE_ROWS_MAX);
+    const holders = new ResponsePage<NonNullable<ResultValue<'sem.find'>>[2][number]>(RESPONSE_ROWS_MAX);
     for (const { session, owner, permits } of this.#tables.holdersOf(name))
       if (!holders.add([session, this.#sessions.clientOf(session), owner, permits])) break;
-    return result(encode([limit, free, holders.rows, waiters]));
+    return encodeResult([limit, free, holders.rows, waiters]);
   }
 
-  describe({ name, after_session, after_owner, after_waiter }: FieldsOf<'sem.describe'>, time: number): Outcome {
+  describe(
+    { name, after_session, after_owner, after_waiter }: FieldsOf<'sem.describe'>,
+    time: number,
+  ): OutcomeOf<'sem.describe'> {
     const tables = this.#tables;
     if (!tables.exists(name)) return result(NULL_VALUE);
     const toRow = (session: number, owner: number, permits: number, details: RequestDetails | undefined) => {
       const age_ms = details === undefined ? null : Math.max(0, time - details.startedAt);
-      return [session, this.#sessions.clientOf(session), owner, permits, details?.limit ?? 0, age_ms];
+      return [session, this.#sessions.clientOf(session), owner, permits, details?.limit ?? 0, age_ms] as const;
     };
     const holders = firstItems(tables.holdersOf(name, after_session, after_owner + 1), SEMAPHORE_PARTIES_MAX);
     const waiters = firstItems(tables.waiters.waitersFor(name, after_waiter + 1), SEMAPHORE_PARTIES_MAX);
-    return result(
-      encode([
-        SEMAPHORE_STATUS.toTuple(this.#statusOf(name)),
-        holders.map(({ session, owner, permits }) =>
-          toRow(session, owner, permits, tables.grants.get([session, owner, name])),
-        ),
-        waiters.map(({ session, owner, permits, details, deadline, logIndex }) => [
-          ...toRow(session, owner, permits, details),
-          Math.max(0, deadline - time),
-          logIndex,
-        ]),
-        this.#sessions.listProcesses([...holders, ...waiters].map(({ session }) => session)),
+    return encodeResult([
+      SEMAPHORE_STATUS.toTuple(this.#statusOf(name)),
+      holders.map(({ session, owner, permits }) =>
+        toRow(session, owner, permits, tables.grants.get([session, owner, name])),
+      ),
+      waiters.map(({ session, owner, permits, details, deadline, logIndex }) => [
+        ...toRow(session, owner, permits, details),
+        Math.max(0, deadline - time),
+        logIndex,
       ]),
-    );
+      this.#sessions.listProcesses([...holders, ...waiters].map(({ session }) => session)),
+    ]);
   }
 
   /** Lists semaphores in name order, starting after the name `after`. An empty glob matches all semaphores. */
-  list({ glob, limit, after }: FieldsOf<'sem.list'>, now: Instant, scope = PermittedNames.ALL): Outcome {
-    const page = new ResponsePage(Math.min(limit, RESPONSE_ROWS_MAX));
+  list({ glob, limit, after }: FieldsOf<'sem.list'>, now: Instant, scope = PermittedNames.ALL): OutcomeOf<'sem.list'> {
+    const page = new ResponsePage<ResultValue<'sem.list'>[0][number]>(Math.min(limit, RESPONSE_ROWS_MAX));
     const scan = new NameScan((from) => this.#namesFrom(from), scope, literalPrefixOf(glob), after);
     return listInSteps(now, NAMES_PER_STEP, (names_max) => {
       for (const [name] of scan.next(names_max))
         if ((glob === '' || matchesGlob(name, glob)) && !page.add(this.#toListedRow(name))) break;
-      return scan.isPaused ? undefined : result(encode([page.rows, page.hasMore]));
+      return scan.isPaused ? undefined : encodeResult([page.rows, page.hasMore]);
     });
   }
 
@@ -88,7 +89,7 @@ export class SemaphoreQueries {
     }
   }
 
-  #toListedRow(name: string): unknown {
+  #toListedRow(name: string): ResultValue<'sem.list'>[0][number] {
     const clientsOf = (parties: Iterable<{ readonly session: number }>) =>
       firstItems(parties, CLIENTS_PER_ROW_MAX).map(({ session }) => this.#sessions.clientOf(session));
     const status = SEMAPHORE_STATUS.toTuple(this.#statusOf(name));

@@ -16,9 +16,10 @@ import {
   type GroupResourceUsage,
   type GroupService,
   type Handlers,
-  type Outcome,
+  type OutcomeOf,
   PENDING,
   type Position,
+  type Rejection,
   rejection,
   TOO_MANY_PENDING,
   TOO_MANY_UNCONFIRMED,
@@ -155,7 +156,7 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
     };
   }
 
-  #setLimit({ name, limit }: FieldsOf<'sem.set'>, at: Position, effects: Effects): Outcome {
+  #setLimit({ name, limit }: FieldsOf<'sem.set'>, at: Position, effects: Effects): OutcomeOf<'sem.set'> {
     const problem = validateLockName(name);
     if (problem !== undefined) return rejection('INVALID', problem);
     const { semaphores_max } = this.#limits;
@@ -176,7 +177,12 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
     );
   }
 
-  #acquire(command: Command, argument: FieldsOf<'sem.acquire'>, at: Position, effects: Effects): Outcome {
+  #acquire(
+    command: Command,
+    argument: FieldsOf<'sem.acquire'>,
+    at: Position,
+    effects: Effects,
+  ): OutcomeOf<'sem.acquire'> {
     const { session, lane } = command;
     const { owner, name, permits, wait_ms, limit: requested } = argument;
     if (requested === 0 && this.#tables.storedLimits.get(name) === undefined) return this.#noLimitError(name);
@@ -199,7 +205,7 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
     return PENDING;
   }
 
-  #noLimitError(name: string): Outcome {
+  #noLimitError(name: string): Rejection {
     if (!this.#tables.exists(name)) return noSuchSemaphoreError(name);
     return rejection('NO_SUCH_SEMAPHORE', `semaphore ${name} has no stored limit, and the request has none`, { name });
   }
@@ -224,7 +230,7 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
     { owner, name, permits }: FieldsOf<'sem.release'>,
     at: Position,
     effects: Effects,
-  ): Outcome {
+  ): OutcomeOf<'sem.release'> {
     if (!this.#tables.exists(name)) return noSuchSemaphoreError(name);
     if (permits === 0) return rejection('INVALID', 'the number of permits to release must be at least 1');
     const heldPermits = this.#tables.permits.get([session, owner, name]) ?? 0;
@@ -248,7 +254,7 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
       this.#waiters.remove(waiter);
       const request = { ...waiter, limit: waiter.details?.limit ?? 0 };
       const outcome = effects.hasCapacity(waiter.session) ? this.#grant(request, at) : TOO_MANY_UNCONFIRMED;
-      effects.settle(waiter.session, waiter.lane, outcome);
+      effects.settle<'sem.acquire'>(waiter.session, waiter.lane, outcome);
     }
     const { storedLimits, heldByName } = this.#tables;
     if (storedLimits.get(name) === 0 && !heldByName.has(name)) storedLimits.delete(name);
@@ -258,7 +264,7 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
     return this.#tables.limitFor(name, details?.limit);
   }
 
-  #grant({ name, session, owner, permits, limit }: PermitRequest, at: Position): Outcome {
+  #grant({ name, session, owner, permits, limit }: PermitRequest, at: Position): OutcomeOf<'sem.acquire'> {
     if (this.#isHolderLimitReached(session, owner, name)) return this.#holderLimitError();
     const key = [session, owner, name] as const;
     const details = detailsOf(limit, at);
@@ -303,14 +309,19 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
     );
   }
 
-  #holderLimitError(): Outcome {
+  #holderLimitError(): Rejection {
     return rejection(
       'LOCK_LIMIT',
       `limit of semaphore holders reached (${this.#limits.semaphore_holders_max} per cluster)`,
     );
   }
 
-  #permitsResponse(heldPermits: number, name: string, requested: number | undefined, hasChanged = true): Outcome {
+  #permitsResponse(
+    heldPermits: number,
+    name: string,
+    requested: number | undefined,
+    hasChanged = true,
+  ): OutcomeOf<'sem.acquire'> {
     const limit = this.#tables.limitFor(name, requested);
     return changeResult(encodeIntegers([limit, this.#tables.freePermits(name, limit), heldPermits]), hasChanged);
   }
@@ -321,11 +332,11 @@ function detailsOf(limit: number, at: Position): RequestDetails | undefined {
   return limit > 0 || at.rulesVersion >= RULES_V9 ? { limit, startedAt: at.time } : undefined;
 }
 
-function noSuchSemaphoreError(name: string): Outcome {
+function noSuchSemaphoreError(name: string): Rejection {
   return rejection('NO_SUCH_SEMAPHORE', `semaphore ${name} does not exist`, { name });
 }
 
-function tooManyPermitsError(name: string, permits: number, limit: number): Outcome {
+function tooManyPermitsError(name: string, permits: number, limit: number): Rejection {
   return rejection('INVALID', `cannot acquire ${permits} permits: semaphore ${name} has a limit of ${limit}`, {
     name,
     limit,

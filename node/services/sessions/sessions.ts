@@ -1,6 +1,5 @@
 /** The session service of the coordination group `c`. Only log entries open and end sessions. */
 
-import { encode } from '../../../protocol/encoding/codec.js';
 import { text, u32, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import type { ProcessIdentity } from '../../../protocol/platform/env.js';
@@ -16,10 +15,11 @@ import { RULES_V6 } from '../../engine/rules.js';
 import {
   type Command,
   type Effects,
+  encodeResult,
   type GroupResourceUsage,
   type GroupService,
   type Handlers,
-  type Outcome,
+  type OutcomeOf,
   type Position,
   rejection,
   result,
@@ -82,7 +82,7 @@ export class SessionService implements GroupService<typeof SESSION_SERVICE> {
       result(this.#close(id, session, at, effects) ? TRUE_VALUE : FALSE_VALUE),
     'session.list': () => {
       const first = firstItems(this.all(), limits.session_rows_max.value);
-      return result(encode(first.map(({ id, client, ttl_ms }) => [id, client, ttl_ms, id])));
+      return encodeResult(first.map(({ id, client, ttl_ms }) => [id, client, ttl_ms, id]));
     },
   };
 
@@ -194,7 +194,11 @@ export class SessionService implements GroupService<typeof SESSION_SERVICE> {
     return { sessions: { held: this.#table.size, limit: this.#sessions_max } };
   }
 
-  #open({ client, ttl_ms, host, pid }: FieldsOf<'session.open'>, command: Command, at: Position): Outcome {
+  #open(
+    { client, ttl_ms, host, pid }: FieldsOf<'session.open'>,
+    command: Command,
+    at: Position,
+  ): OutcomeOf<'session.open'> {
     if (command.session !== 0) return rejection('INVALID', 'session.open must not be sent within a session');
     const { ttl_ms_min, ttl_ms_max } = LIMITS;
     if (ttl_ms < ttl_ms_min || ttl_ms > ttl_ms_max) {

@@ -4,7 +4,7 @@ import { decode } from '../../../protocol/encoding/codec.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { KEY_NAMING } from '../../../protocol/schema/services/cache.js';
 import { hashedPart } from '../../../protocol/schema/shards.js';
-import type { Instant, Outcome, Position } from '../../engine/service.js';
+import type { Instant, Position, Rejection } from '../../engine/service.js';
 import { rejection } from '../../engine/service.js';
 import { queueKeyLimitOf } from '../cache/limits.js';
 import type { LineArbiter } from '../cache/line-arbiter.js';
@@ -79,7 +79,7 @@ export class DirectKeys {
   }
 
   /** Returns an error response unless the key can get a value in the shard of `queue`. */
-  checkCreation(queue: string, key: string, rulesVersion: number): Outcome | undefined {
+  checkCreation(queue: string, key: string, rulesVersion: number): Rejection | undefined {
     const {
       directory: { keys },
       limits,

@@ -1,6 +1,5 @@
 /** Runs a transaction whose keys no cache blocks. Every check precedes the first change. */
 import { isConditionMet } from '../../../protocol/coherence/cache-write.js';
-import { encode } from '../../../protocol/encoding/codec.js';
 import { bullMQKeyOf } from '../../../protocol/schema/services/queues/bullmq-format.js';
 import {
   type KeySnapshot,
@@ -8,7 +7,7 @@ import {
   type Transaction,
 } from '../../../protocol/schema/services/transactions.js';
 import { RULES_V6 } from '../../engine/rules.js';
-import { type Effects, type Outcome, type Position, result } from '../../engine/service.js';
+import { type Effects, encodeResult, type OutcomeOf, type Position, type Rejection } from '../../engine/service.js';
 import { type LineArbiter, TOO_MANY_KEYS } from '../cache/line-arbiter.js';
 import type { JobService } from '../queues/extensions/jobs.js';
 
@@ -38,7 +37,7 @@ export function runTransaction(
   transaction: Transaction,
   at: Position,
   effects: Effects,
-): Outcome {
+): OutcomeOf<'transaction.commit'> {
   const { checks, writes, acks, jobs } = transaction;
   const { keys } = arbiter.directory;
   for (const key of keyAccessOf(transaction).keys()) arbiter.prepareKey(key, at, effects);
@@ -63,13 +62,17 @@ export function runTransaction(
     if (isUnchanged) arbiter.directory.loads.end(key);
     return isUnchanged ? keys.versionOf(key) : arbiter.applyChange(key, { value, expire_ms, evictable }, at);
   });
-  return result(encode([versions, added]));
+  return encodeResult([versions, added]);
 }
 
 /** Adds the checked keys to the conflict of a read-only transaction, so that frequent writers cannot starve it. */
-function withSnapshot(conflict: Outcome, arbiter: LineArbiter, { checks, writes, acks, jobs }: Transaction): Outcome {
+function withSnapshot(
+  conflict: Rejection,
+  arbiter: LineArbiter,
+  { checks, writes, acks, jobs }: Transaction,
+): Rejection {
   const hasChanges = writes.length + acks.length + jobs.length > 0;
-  if (conflict.form !== 'rejection' || checks.length === 1 || hasChanges) return conflict;
+  if (checks.length === 1 || hasChanges) return conflict;
   const snapshot: KeySnapshot = [];
   let bytes = 0;
   for (const [key] of checks) {

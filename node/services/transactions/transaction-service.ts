@@ -4,7 +4,7 @@
  */
 import { bytes, list, text, u32 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
-import { findOperation } from '../../../protocol/schema/operations.js';
+import { findOperation, type OperationName } from '../../../protocol/schema/operations.js';
 import type { AccessRequirement } from '../../../protocol/schema/primitives/permissions.js';
 import {
   TRANSACTION,
@@ -22,9 +22,11 @@ import {
   type GroupResourceUsage,
   type GroupService,
   type Handlers,
-  type Outcome,
+  type OutcomeOf,
   PENDING,
+  type Pending,
   type Position,
+  type Rejection,
   rejection,
   TOO_MANY_PENDING,
   TOO_MANY_UNCONFIRMED,
@@ -48,7 +50,7 @@ import { type KeyAccess, keyAccessOf, runTransaction } from './run-transaction.j
 
 type CommandKey = readonly [session: number, lane: number];
 
-type KeyedHandler = (command: Command, at: Position, effects: Effects) => Outcome;
+type KeyedHandler = (command: Command, at: Position, effects: Effects) => OutcomeOf<OperationName>;
 
 interface WaitingTransaction {
   readonly keys: readonly string[];
@@ -105,7 +107,7 @@ export class TransactionService implements GroupService<typeof TRANSACTION_SERVI
     this.#handlerByOperation.set(operation, handler);
   }
 
-  waitForKey(key: string, command: Command, at: Position, effects: Effects): Outcome {
+  waitForKey(key: string, command: Command, at: Position, effects: Effects): Rejection | Pending {
     const { session, lane, operation, name } = command;
     this.#foreign.put([session, lane], { operation, name });
     const outcome = this.#wait(new Map([[key, 'write']]), command, at, effects);
@@ -146,7 +148,7 @@ export class TransactionService implements GroupService<typeof TRANSACTION_SERVI
     return { transaction_waiting_bytes: { held: this.#waitingBytes.value, limit } };
   }
 
-  #commit(transaction: Transaction, command: Command, at: Position, effects: Effects): Outcome {
+  #commit(transaction: Transaction, command: Command, at: Position, effects: Effects): OutcomeOf<'transaction.commit'> {
     const problem = findTransactionProblem(command.name, transaction);
     if (problem !== undefined) return rejection('INVALID', problem);
     const arbiter = this.#arbiter;
@@ -163,7 +165,7 @@ export class TransactionService implements GroupService<typeof TRANSACTION_SERVI
     return outcome;
   }
 
-  #wait(accessByKey: KeyAccess, { session, lane, body }: Command, at: Position, effects: Effects): Outcome {
+  #wait(accessByKey: KeyAccess, { session, lane, body }: Command, at: Position, effects: Effects): Rejection | Pending {
     const arbiter = this.#arbiter;
     const waiting = { keys: [...accessByKey.keys()], body: Buffer.from(body) };
     const full = effects.canWait(session) ? this.#checkWaitLimits(waiting) : TOO_MANY_PENDING;
@@ -181,7 +183,7 @@ export class TransactionService implements GroupService<typeof TRANSACTION_SERVI
     return PENDING;
   }
 
-  #checkWaitLimits(waiting: WaitingTransaction): Outcome | undefined {
+  #checkWaitLimits(waiting: WaitingTransaction): Rejection | undefined {
     const { keys } = waiting;
     if (this.#waitingBytes.value + chargedBytesOf(waiting) > this.#arbiter.limits.transaction_waiting_bytes_max)
       return rejection('WAIT_LIMIT', 'too many transactions are waiting for keys of this shard: retry with backoff');
@@ -221,11 +223,11 @@ export class TransactionService implements GroupService<typeof TRANSACTION_SERVI
       foreign === undefined
         ? runTransaction(arbiter, this.#jobs, transaction, at, effects)
         : this.#runForeign({ ...foreign, session, lane, body }, keys[0], at, effects);
-    effects.settle(session, lane, effects.hasCapacity(session) ? run() : TOO_MANY_UNCONFIRMED);
+    effects.settle<OperationName>(session, lane, effects.hasCapacity(session) ? run() : TOO_MANY_UNCONFIRMED);
     return keys;
   }
 
-  #runForeign(command: Command, key: string | undefined, at: Position, effects: Effects): Outcome {
+  #runForeign(command: Command, key: string | undefined, at: Position, effects: Effects): OutcomeOf<OperationName> {
     this.keys.heldKey = key;
     const outcome = (this.#handlerByOperation.get(command.operation) as KeyedHandler)(command, at, effects);
     this.keys.heldKey = undefined;

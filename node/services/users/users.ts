@@ -1,6 +1,5 @@
 /** The user service of the coordination group. Every node has a replica, so it can authenticate users locally. */
 import { timingSafeEqual } from 'node:crypto';
-import { encode } from '../../../protocol/encoding/codec.js';
 import { bytes, type Field, list, tuple, u53 } from '../../../protocol/encoding/fields.js';
 import type { FieldsOf } from '../../../protocol/schema/operations.js';
 import type { Permission } from '../../../protocol/schema/primitives/permissions.js';
@@ -16,19 +15,20 @@ import {
 } from '../../../protocol/schema/services/users.js';
 import { USER_NAME_PATTERN, USER_NAME_RULE } from '../../../protocol/secrets/secret.js';
 import { isPrintable } from '../../../protocol/util/printable.js';
+import type { ResultRow, ResultValue } from '../../engine/encoded.js';
 import { hasBudget } from '../../engine/entry-budget.js';
 import type { Revocation } from '../../engine/log-entries.js';
 import { rejectMalformed } from '../../engine/operation-dispatcher.js';
 import { ResponsePage } from '../../engine/paging.js';
 import { RULES_V4 } from '../../engine/rules.js';
 import {
+  encodeResult,
   type GroupResourceUsage,
   type GroupService,
   type Handlers,
-  type Outcome,
+  type OutcomeOf,
   type Position,
   rejection,
-  result,
 } from '../../engine/service.js';
 import { indexBy } from '../../engine/tables/indexes.js';
 import type { RowCodec } from '../../engine/tables/stored-table.js';
@@ -106,10 +106,10 @@ export class UserService implements GroupService<typeof USER_SERVICE> {
     'user.secret': (argument) => this.#addSecret(argument),
     'user.authorities': (argument) => this.#listAuthorities(argument),
     'user.remove': ({ name }, _command, at) => this.#remove(name, at),
-    'user.list': (argument, _command, { time }) => result(encode(this.#list(argument, time).rows)),
+    'user.list': (argument, _command, { time }) => encodeResult(this.#list(argument, time).rows),
     'user.page': (argument, _command, { time }) => {
       const { rows, hasMore } = this.#list(argument, time);
-      return result(encode([rows, hasMore]));
+      return encodeResult([rows, hasMore]);
     },
   };
 
@@ -148,10 +148,10 @@ export class UserService implements GroupService<typeof USER_SERVICE> {
     return matchesFirst || matchesSecond;
   }
 
-  #remove(name: string, at: Position): Outcome {
+  #remove(name: string, at: Position): OutcomeOf<'user.remove'> {
     const wasRemoved = this.#table.delete(name);
     this.#revokeSessions(name, at);
-    return result(encode(wasRemoved ? name : null));
+    return encodeResult(wasRemoved ? name : null);
   }
 
   #revokeSessions(user: string, at: Position): void {
@@ -159,8 +159,8 @@ export class UserService implements GroupService<typeof USER_SERVICE> {
     if (at.rulesVersion >= RULES_V4) this.#sessions.stopRenewals(user, at);
   }
 
-  #list({ after, most }: FieldsOf<'user.list'>, time: number): ResponsePage {
-    const page = new ResponsePage(Math.min(most, this.#limits.user_rows_max));
+  #list({ after, most }: FieldsOf<'user.list'>, time: number): ResponsePage<ResultRow<'user.list'>> {
+    const page = new ResponsePage<ResultRow<'user.list'>>(Math.min(most, this.#limits.user_rows_max));
     for (const [name, { rights, secretHashes, expiresAt }] of this.#table.scan(after)) {
       if (name === after) continue;
       if (
@@ -196,7 +196,7 @@ export class UserService implements GroupService<typeof USER_SERVICE> {
     return { users: { held: this.#table.size, limit: this.#limits.users_max } };
   }
 
-  #set(argument: FieldsOf<'user.set'>, at: Position): Outcome {
+  #set(argument: FieldsOf<'user.set'>, at: Position): OutcomeOf<'user.set'> {
     const { name, rights: packedPermissions, secrets: secretsToKeep, hash, ttl_ms } = argument;
     // Release 0.2.0 cannot parse this permission, and its replicas must reach the same result.
     if (at.rulesVersion < RULES_V4 && packedPermissions?.some(([level]) => level === 'backup'))
@@ -226,10 +226,10 @@ export class UserService implements GroupService<typeof USER_SERVICE> {
         : { rights, sessions: this.#sessions.sessionsOf(name) };
       this.#onChange({ user: name, revocation });
     }
-    return result(encode([packPermissions(rights), secrets.length]));
+    return encodeResult([packPermissions(rights), secrets.length]);
   }
 
-  #addSecret({ name, hash, authority, replaces }: FieldsOf<'user.secret'>): Outcome {
+  #addSecret({ name, hash, authority, replaces }: FieldsOf<'user.secret'>): OutcomeOf<'user.secret'> {
     if (hash.length !== SECRET_HASH_BYTES) return rejection('INVALID', "a secret's SHA-256 hash must be 32 bytes long");
     if (authority.length !== CA_ID_BYTES)
       return rejection('INVALID', 'the ID of a certificate authority must be 16 bytes long');
@@ -241,16 +241,18 @@ export class UserService implements GroupService<typeof USER_SERVICE> {
     const secrets = [copySecret(hash, authority), ...kept].slice(0, this.#limits.secrets_max);
     this.#table.put(name, { rights: user.rights, ...packSecrets(secrets), expiresAt: user.expiresAt });
     this.#onChange({ user: name, revocation: null });
-    return result(encode([packPermissions(user.rights), secrets.length]));
+    return encodeResult([packPermissions(user.rights), secrets.length]);
   }
 
-  #listAuthorities({ after, most }: FieldsOf<'user.authorities'>): Outcome {
-    const page = new ResponsePage(Math.min(most, this.#limits.user_rows_max));
+  #listAuthorities({ after, most }: FieldsOf<'user.authorities'>): OutcomeOf<'user.authorities'> {
+    const page = new ResponsePage<ResultValue<'user.authorities'>[0][number]>(
+      Math.min(most, this.#limits.user_rows_max),
+    );
     for (const [name, user] of this.#table.scan(after)) {
       if (name === after) continue;
       if (!page.add([name, isInvitation(user) ? [] : secretsOf(user).map(({ authority }) => authority)])) break;
     }
-    return result(encode([page.rows, page.hasMore]));
+    return encodeResult([page.rows, page.hasMore]);
   }
 }
 

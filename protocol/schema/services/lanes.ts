@@ -4,6 +4,7 @@ import { any, list, named, u53 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
 import { identifier } from '../primitives/bounds.js';
 import { limitedGauge } from '../primitives/metric.js';
+import { nil } from '../primitives/nil.js';
 import { param, params } from '../primitives/params.js';
 import { NO_PERMISSION } from '../primitives/permissions.js';
 import { formatCounted } from './command-format.js';
@@ -57,7 +58,7 @@ export const LANE_SERVICE = {
       argument: params(
         param('sequences', list(identifier('number', u53), LIMITS.window_max), 'the sequence numbers of the commands'),
       ),
-      result: named('nil', any),
+      result: nil,
       description:
         'Confirms that the client has received the results of commands that had to wait, so that the Raft group can discard its copies. It also confirms the arrival of messages from `queue.take`, `queue.consume` or `queue.work`. Result: nil. It can be sent as an unsequenced command.',
       text: ({ sequences }) => `confirm ${sequences.slice(0, SHOWN_SEQUENCE_NUMBERS_MAX).join(' ')}`,

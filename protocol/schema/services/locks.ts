@@ -3,10 +3,11 @@
  * fencing token increases whenever it enters or leaves exclusive mode, so that a former holder's requests are rejected.
  */
 
-import { any, flag, list, named, orNull, text, tuple, u32, u53 } from '../../encoding/fields.js';
+import { flag, list, named, orNull, text, tuple, u32, u53 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
 import { clamped, identifier, quantity, ranged } from '../primitives/bounds.js';
 import { counter, gauge, histogram, limitedGauge } from '../primitives/metric.js';
+import { nil } from '../primitives/nil.js';
 import { type Decoded, param, params } from '../primitives/params.js';
 import { NO_PERMISSION, OPERATE_ACCESS, READ_ALL_ACCESS, readAccess, writeAccess } from '../primitives/permissions.js';
 import { formatMsFlag, formatOwner } from './command-format.js';
@@ -352,7 +353,7 @@ export const LOCK_SERVICE = {
       since: 7,
       needs: ({ lock }) => [writeAccess('lock', lock)],
       argument: LEASE_RELEASE_PARAMS,
-      result: named('nil', any),
+      result: nil,
       description: 'Ends a lease, from any session of its user. Fails with `NOT_HOLDER` if the lease has ended.',
       text: ({ lock, number }) => `release lease ${number} of ${lock}`,
     }),

@@ -3,10 +3,11 @@
  * no cache can own its keys, so the shard applies every write to them and can record the changes.
  */
 
-import { any, type FieldValue, flag, list, named, orNull, text, tuple, u32, u53 } from '../../encoding/fields.js';
+import { type FieldValue, flag, list, named, orNull, text, tuple, u32, u53 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
 import { clamped, identifier, opaqueBytes } from '../primitives/bounds.js';
 import { limitedGauge } from '../primitives/metric.js';
+import { nil } from '../primitives/nil.js';
 import { param, params } from '../primitives/params.js';
 import { type AccessRequirement, NO_PERMISSION, READ_ALL_ACCESS, readAccess } from '../primitives/permissions.js';
 import { CACHE_SERVICE } from './cache.js';
@@ -71,7 +72,7 @@ export const WATCH_SERVICE = {
       since: 4,
       needs: ({ target, prefix }) => [watchAccess(target, prefix)],
       argument: params(WATCH_ID, ...TARGET),
-      result: named('nil', any),
+      result: nil,
       description:
         'Registers a watch of a cache key or of a key prefix, until `watch.close` or the end of the session. Result: nil. Send it to each shard that can have such keys. The shard recalls the matching cache lines that caches own, and from then on grants only shared copies. A second command with the same ID replaces the watch.',
       text: ({ id, target, prefix }) => `watch ${formatTarget(target, prefix)} (watch ${id})`,
@@ -81,7 +82,7 @@ export const WATCH_SERVICE = {
       // The command affects only a watch of the caller's own session.
       needs: NO_PERMISSION,
       argument: params(WATCH_ID),
-      result: named('nil', any),
+      result: nil,
       description: 'Ends a watch of the session, if it exists. Result: nil.',
       text: ({ id }) => `close watch ${id}`,
     }),

@@ -11,11 +11,18 @@ import { BULLMQ_SERVICE, type REFUSALS } from '../../../../protocol/schema/servi
 import { bullMQKeyOf, countersOf, workerIdOf } from '../../../../protocol/schema/services/queues/bullmq-format.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import { RULES_V7, RULES_V8, RULES_V10 } from '../../../engine/rules.js';
-import type { Command, Effects, Instant, Outcome, Position } from '../../../engine/service.js';
+import {
+  type Command,
+  type Effects,
+  encodeResult,
+  type Instant,
+  type OutcomeOf,
+  type Position,
+  type Rejection,
+} from '../../../engine/service.js';
 import { recordRow } from '../../../engine/tables/stored-table.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import { STATES } from '../../messages/state-bits.js';
-import { encodeResult } from '../commands/commands.js';
 import { releaseJob } from '../consumers/settlement.js';
 import type { JobKey } from '../core/job-feature.js';
 import type { JobRowCodec } from '../core/job-table.js';
@@ -85,7 +92,7 @@ export class Attempts {
   }
 
   /** Settles all jobs, or none and returns why. */
-  settle({ now, settlements, fetch }: FieldsOf<'bullmq.work'>, { queue, at }: BullMQContext): Outcome | undefined {
+  settle({ now, settlements, fetch }: FieldsOf<'bullmq.work'>, { queue, at }: BullMQContext): Rejection | undefined {
     const accepted = new Map<number, readonly [Action, SettlementFields]>();
     for (const [job, action, pairs] of settlements) {
       const id = this.#jobs.find(queue, job);
@@ -111,7 +118,13 @@ export class Attempts {
     return undefined;
   }
 
-  fetch(queue: string, options: FetchFields, command: Command, at: Position, effects: Effects): Outcome {
+  fetch(
+    queue: string,
+    options: FetchFields,
+    command: Command,
+    at: Position,
+    effects: Effects,
+  ): OutcomeOf<'bullmq.work'> {
     const { consumers, windows, flows } = this.#jobs.queues;
     const { most = 0, wait_ms = 0, lock_ms = 0, token, worker, notify } = options;
     const [count, left_ms] = windows.get(queue, at);

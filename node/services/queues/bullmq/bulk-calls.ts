@@ -6,10 +6,9 @@ import type { BullMQJobState } from '../../../../protocol/schema/services/queues
 import { BULLMQ_SERVICE } from '../../../../protocol/schema/services/queues/bullmq.js';
 import { QUEUE_DEFAULTS } from '../../../../protocol/schema/services/queues/queue-settings.js';
 import { firstItems, hasBudget } from '../../../engine/entry-budget.js';
-import type { Instant, Outcome, Position } from '../../../engine/service.js';
+import { encodeResult, type Instant, type OutcomeOf, type Position, type Rejection } from '../../../engine/service.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import type { BlockedKey } from '../../transactions/direct-keys.js';
-import { encodeResult } from '../commands/commands.js';
 import { failJob } from '../consumers/settlement.js';
 import type { JobKey } from '../core/job-feature.js';
 import { OPEN_FLOW_DEPTH_MAX } from '../flows/open-flows.js';
@@ -46,7 +45,10 @@ export class BulkCalls {
     this.#changes = changes;
   }
 
-  manage({ action, fields: pairs }: FieldsOf<'bullmq.manage'>, { queue, at }: BullMQContext): Outcome | BlockedKey {
+  manage(
+    { action, fields: pairs }: FieldsOf<'bullmq.manage'>,
+    { queue, at }: BullMQContext,
+  ): OutcomeOf<'bullmq.manage'> | BlockedKey {
     const fields = fromPairs(pairs);
     const { value = 0, cursor: [total = 0] = [] } = fields;
     if (action === 'limit') return this.#exhaustLimiter(queue, value, at);
@@ -57,7 +59,7 @@ export class BulkCalls {
     return action === 'obliterate' ? this.#obliterate(queue, fields, at) : this.#runPage(queue, action, fields, at);
   }
 
-  #exhaustLimiter(queue: string, ms: number, at: Instant): Outcome {
+  #exhaustLimiter(queue: string, ms: number, at: Instant): OutcomeOf<'bullmq.manage'> {
     const { windows } = this.#jobs.queues;
     const [, left_ms] = windows.get(queue, at);
     // The limit on queues with settings then bounds the windows.
@@ -66,7 +68,7 @@ export class BulkCalls {
     return full ?? encodeResult([Number(left_ms > 0), [], []]);
   }
 
-  #obliterate(queue: string, { force, cursor }: Fields, at: Position): Outcome | BlockedKey {
+  #obliterate(queue: string, { force, cursor }: Fields, at: Position): OutcomeOf<'bullmq.manage'> | BlockedKey {
     const state = OBLITERATED_STATES.find((name) => !listState(this.#lifecycle, queue, name, [], false).next().done);
     if (state === 'active' && !force && !cursor?.length) return refuse('activeJobs');
     if (state !== undefined) return this.#runPage(queue, 'obliterate', { state }, at);
@@ -78,7 +80,7 @@ export class BulkCalls {
    * The cursor is [the changed jobs, how many more to examine, the latest finish as an `Instant.date`, ...the last
    * position]. Counting down from the jobs at the start makes the call end even if others keep arriving.
    */
-  #runPage(queue: string, action: BulkAction, fields: Fields, at: Position): Outcome | BlockedKey {
+  #runPage(queue: string, action: BulkAction, fields: Fields, at: Position): OutcomeOf<'bullmq.manage'> | BlockedKey {
     const { state = 'delayed', age_ms = 0, value, before = 0, cursor = [] } = fields;
     let [
       total = 0,
@@ -124,7 +126,7 @@ export class BulkCalls {
     state: BullMQJobState,
     before: number,
     at: Position,
-  ): boolean | 'unfinished' | Outcome | BlockedKey {
+  ): boolean | 'unfinished' | Rejection | BlockedKey {
     const jobs = this.#jobs;
     const isFinished = state === 'completed' || state === 'failed';
     // An earlier job of the page can have changed this one.

@@ -10,7 +10,7 @@ import type {
   Effects,
   GroupService,
   Handlers,
-  Outcome,
+  OutcomeOf,
   Position,
   ProposalIndexes,
   ProposedCommand,
@@ -118,7 +118,7 @@ export class BullMQService implements GroupService<typeof BULLMQ_SERVICE> {
       this.jobs.queues.runOnQueue({ name: '', session: 0 }, at, effects, 'marked', () => this.#uploads.advance(at));
   }
 
-  #work(argument: FieldsOf<'bullmq.work'>, command: Command, at: Position, effects: Effects): Outcome {
+  #work(argument: FieldsOf<'bullmq.work'>, command: Command, at: Position, effects: Effects): OutcomeOf<'bullmq.work'> {
     const { settlements, fetch: options } = argument;
     const queue = queueOrDefault(command.name);
     const refused = this.#run(command, at, effects, (context) => {
@@ -139,7 +139,7 @@ export class BullMQService implements GroupService<typeof BULLMQ_SERVICE> {
   /** Returns the handler of a command that waits like a transaction if it finds a blocked key, and then runs again. */
   #withKeys<N extends KeyedOperation>(
     name: N,
-    handle: (argument: FieldsOf<N>, context: BullMQContext) => Outcome | BlockedKey,
+    handle: (argument: FieldsOf<N>, context: BullMQContext) => OutcomeOf<N> | BlockedKey,
   ) {
     this.#transactions.onKeyAvailable(OPERATIONS[name].number, (command, at, effects) => {
       const outcome = this.#run(command, at, effects, (context) =>
@@ -147,7 +147,7 @@ export class BullMQService implements GroupService<typeof BULLMQ_SERVICE> {
       );
       return outcome.form === 'blocked' ? KEY_STILL_BLOCKED : outcome;
     });
-    return (argument: FieldsOf<N>, command: Command, at: Position, effects: Effects): Outcome => {
+    return (argument: FieldsOf<N>, command: Command, at: Position, effects: Effects): OutcomeOf<N> => {
       const outcome = this.#run(command, at, effects, (context) => handle(argument, context));
       return outcome.form === 'blocked' ? this.#transactions.waitForKey(outcome.key, command, at, effects) : outcome;
     };

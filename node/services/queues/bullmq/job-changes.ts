@@ -10,10 +10,9 @@ import { JOB_UPDATE_SERVICE } from '../../../../protocol/schema/services/queues/
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import { hasBudget } from '../../../engine/entry-budget.js';
 import { rejectMalformed } from '../../../engine/operation-dispatcher.js';
-import type { Instant, Outcome, Position } from '../../../engine/service.js';
+import { encodeResult, type Instant, type OutcomeOf, type Position, type Rejection } from '../../../engine/service.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import type { BlockedKey } from '../../transactions/direct-keys.js';
-import { encodeResult } from '../commands/commands.js';
 import { redriveJob, rerunCompleted, rescheduleJob } from '../commands/job-commands.js';
 import type { JobKey } from '../core/job-feature.js';
 import { NO_SESSION } from '../delivery/sessionless-deliveries.js';
@@ -29,7 +28,7 @@ import type { BullMQContext, JobReference, StoredJobs } from './stored-jobs.js';
 import { refuse, tryEncode, visibilityOfLock } from './stored-jobs.js';
 
 /** The number that BullMQ's call returns, or the cursor with which the client repeats the command. */
-type Verdict = number | readonly number[] | Outcome | BlockedKey;
+type Verdict = number | readonly number[] | Rejection | BlockedKey;
 type Action = FieldsOf<'bullmq.change'>['action'];
 
 const LOG_LINE_LENGTH_MAX = JOB_UPDATE_SERVICE.limits.job_log_line_length_max.value;
@@ -52,7 +51,10 @@ export class JobChanges {
     this.#updates = updates;
   }
 
-  change({ job, action, fields: pairs }: FieldsOf<'bullmq.change'>, context: BullMQContext): Outcome | BlockedKey {
+  change(
+    { job, action, fields: pairs }: FieldsOf<'bullmq.change'>,
+    context: BullMQContext,
+  ): OutcomeOf<'bullmq.change'> | BlockedKey {
     const verdict = this.#decide(job, action, fromPairs(pairs), context);
     if (typeof verdict === 'number') return encodeResult([verdict, []]);
     return 'form' in verdict ? verdict : encodeResult([0, verdict]);
@@ -64,7 +66,7 @@ export class JobChanges {
     id: number,
     { reset_made, reset_started, front }: ChangeFields,
     at: Instant,
-  ): Outcome | undefined {
+  ): Rejection | undefined {
     const jobs = this.#jobs;
     const state = jobs.stateOf(queue, id);
     const { failures, deliveries } = jobs.historyOf(queue, id);
@@ -90,7 +92,7 @@ export class JobChanges {
   }
 
   /** Makes a delayed job ready, or returns an error response. */
-  promote(queue: string, id: number, at: Instant): Outcome | undefined {
+  promote(queue: string, id: number, at: Instant): Rejection | undefined {
     return this.#lifecycle.positions.moveBackAfter(queue, id, () =>
       rescheduleJob(this.#lifecycle, id, 0, { queue, at }),
     );

@@ -4,7 +4,7 @@ import type { BullMQJobState } from '../../../../protocol/schema/services/queues
 import { PARENT, REFUSALS } from '../../../../protocol/schema/services/queues/bullmq.js';
 import { queueOrDefault } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { RULES_V7, RULES_V8 } from '../../../engine/rules.js';
-import type { Instant, Outcome, Position } from '../../../engine/service.js';
+import type { Instant, Position, Rejection } from '../../../engine/service.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import type { MessageVolume } from '../../messages/counts.js';
 import type { BlockedKey } from '../../transactions/direct-keys.js';
@@ -38,7 +38,7 @@ export class JobIntake {
   }
 
   /** Returns an error response unless the shard has room for the jobs, and for `childCount` children of flows. */
-  checkCapacity(volumes: ReadonlyMap<string, MessageVolume>, childCount: number, at: Instant): Outcome | undefined {
+  checkCapacity(volumes: ReadonlyMap<string, MessageVolume>, childCount: number, at: Instant): Rejection | undefined {
     const { capacity, jobTables, limits } = this.#lifecycle;
     const { size, resultBytes } = this.#flows.children;
     const [queue = ''] = volumes.keys();
@@ -54,7 +54,7 @@ export class JobIntake {
   }
 
   /** Returns why the job's deduplication id cannot be written now. */
-  checkDedupKey({ queue, fields }: IncomingJob): Outcome | BlockedKey | undefined {
+  checkDedupKey({ queue, fields }: IncomingJob): Rejection | BlockedKey | undefined {
     if (fields.dedup === undefined) return undefined;
     const key = dedupKeyOf(queue, fields.dedup);
     return (
@@ -64,7 +64,7 @@ export class JobIntake {
   }
 
   /** Adds one job, or changes nothing and returns why. `isAdmitted`: its flow is committed, so no limit applies. */
-  add(job: IncomingJob, isAdmitted: boolean, at: Position): AddVerdict | Outcome | BlockedKey {
+  add(job: IncomingJob, isAdmitted: boolean, at: Position): AddVerdict | Rejection | BlockedKey {
     const { parent, expected } = job.fields;
     const parentId = parent && this.#jobs.find(queueOrDefault(parent[0]), parent[1]);
     if (parent !== undefined && parentId === undefined) return REFUSALS.missingParent;
@@ -121,7 +121,7 @@ export class JobIntake {
     parent: JobKey | undefined,
     isAdmitted: boolean,
     at: Position,
-  ): AddVerdict | Outcome | BlockedKey {
+  ): AddVerdict | Rejection | BlockedKey {
     const unavailable = this.checkDedupKey(incoming);
     if (unavailable !== undefined && !isAdmitted) return unavailable;
     const job = unavailable ? { ...incoming, fields: { ...incoming.fields, ...WITHOUT_CACHE_KEY } } : incoming;
@@ -182,7 +182,7 @@ export class JobIntake {
   }
 
   /** A holder that fails stays as a dead letter, so its successor needs room next to it. */
-  #checkSuccessor({ queue, body }: IncomingJob, at: Instant): Outcome | undefined {
+  #checkSuccessor({ queue, body }: IncomingJob, at: Instant): Rejection | undefined {
     const { capacity, jobTables } = this.#lifecycle;
     return jobTables.hasCapacity(body.length)
       ? capacity.checkAdd(queue, { messages: 1, bytes: body.length }, at, 'handover')

@@ -11,9 +11,9 @@ import { queueOrDefault } from '../../../../protocol/schema/services/queues/queu
 import { QUEUE_DEFAULTS } from '../../../../protocol/schema/services/queues/queue-settings.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import { isChildFailure } from '../../../../protocol/wire/released-texts.js';
+import type { ResultValue } from '../../../engine/encoded.js';
 import { fillPage, ResponsePage } from '../../../engine/paging.js';
-import type { Instant, Outcome } from '../../../engine/service.js';
-import { encodeResult } from '../commands/commands.js';
+import { encodeResult, type Instant, type OutcomeOf } from '../../../engine/service.js';
 import type { JobKey } from '../core/job-feature.js';
 import type { ChildRecord } from '../flows/child-records.js';
 import { saturatingAdd } from '../lifecycle/message-lifecycle.js';
@@ -33,7 +33,7 @@ export function readJob(
   queue: string,
   { job, parts: names }: FieldsOf<'bullmq.job'>,
   now: Instant,
-): Outcome {
+): OutcomeOf<'bullmq.job'> {
   const id = jobs.find(queue, job);
   if (id === undefined) return encodeResult([]);
   const { records, flows } = jobs.queues;
@@ -63,7 +63,11 @@ function findFailedChild(jobs: StoredJobs, parent: JobKey, reason: string, now: 
   return undefined;
 }
 
-export function readList(jobs: StoredJobs, queue: string, { state, fields }: FieldsOf<'bullmq.list'>): Outcome {
+export function readList(
+  jobs: StoredJobs,
+  queue: string,
+  { state, fields }: FieldsOf<'bullmq.list'>,
+): OutcomeOf<'bullmq.list'> {
   const { offset = 0, most = PAGE_MAX, reverse = false, cursor = [] } = fromPairs(fields);
   const page = new ResponsePage<string>(Math.max(1, Math.min(most, PAGE_MAX)));
   let [last, skipped] =
@@ -79,7 +83,12 @@ export function readList(jobs: StoredJobs, queue: string, { state, fields }: Fie
   return encodeResult([page.rows, 0, []]);
 }
 
-export function readStatus(jobs: StoredJobs, queue: string, fields: FieldsOf<'bullmq.status'>, now: Instant): Outcome {
+export function readStatus(
+  jobs: StoredJobs,
+  queue: string,
+  fields: FieldsOf<'bullmq.status'>,
+  now: Instant,
+): OutcomeOf<'bullmq.status'> {
   const { priorities = [], due_in_ms, dedup } = fields;
   const { lifecycle } = jobs;
   const { paused, concurrency } = lifecycle.settings.get(queue);
@@ -93,7 +102,7 @@ export function readStatus(jobs: StoredJobs, queue: string, fields: FieldsOf<'bu
   return encodeResult(
     toPairs({
       counts: BULLMQ_STATES.map(countOf),
-      priorities: priorities.map((level) => countByLevel.get(level)),
+      priorities: priorities.map((level) => countByLevel.get(level) ?? 0),
       paused,
       concurrency: concurrency >= QUEUE_DEFAULTS.concurrency ? undefined : concurrency,
       maxed: countOf('active') >= concurrency,
@@ -108,14 +117,14 @@ export function readChildren(
   queue: string,
   { job, standings, from, most }: FieldsOf<'bullmq.children'>,
   now: Instant,
-): Outcome {
+): OutcomeOf<'bullmq.children'> {
   const { flows } = jobs.queues;
   const parent: JobKey = [queue, jobs.find(queue, job) ?? 0];
   const closed = flows.open.get(...parent) ? [] : [...childrenFrom(jobs, parent, 0, now)];
   const counts = CHILD_STANDINGS.map(
     (name) => flows.open.countOf(parent, name) + closed.filter(({ standing }) => standing === name).length,
   );
-  const page = new ResponsePage(Math.max(1, Math.min(most, PAGE_MAX)));
+  const page = new ResponsePage<ResultValue<'bullmq.children'>[1][number]>(Math.max(1, Math.min(most, PAGE_MAX)));
   const total = standings.reduce((sum, name) => sum + (counts[CHILD_STANDINGS.indexOf(name)] ?? 0), 0);
   if (total === 0) return encodeResult([counts, [], 0]);
   let next = from;
@@ -148,7 +157,7 @@ export function readExpiring(
   jobs: StoredJobs,
   { queues, within_ms }: FieldsOf<'bullmq.expiring'>,
   now: Instant,
-): Outcome {
+): OutcomeOf<'bullmq.expiring'> {
   const later = { ...now, time: now.time + within_ms };
   let examinable = EXAMINED_LOCKS_MAX;
   const isExpiring = (queue: string) => {

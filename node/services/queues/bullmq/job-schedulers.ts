@@ -9,10 +9,8 @@ import type { StoredScheduler } from '../../../../protocol/schema/services/queue
 import { bullMQKeyOf } from '../../../../protocol/schema/services/queues/bullmq-format.js';
 import { QUEUE_NAMING } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { NULL_VALUE } from '../../../engine/fast-codec.js';
-import type { Outcome } from '../../../engine/service.js';
-import { changeResult } from '../../../engine/service.js';
+import { changeResult, encodeResult, type OutcomeOf } from '../../../engine/service.js';
 import type { BlockedKey } from '../../transactions/direct-keys.js';
-import { encodeResult } from '../commands/commands.js';
 import { volumeOf } from '../commands/produce-handler.js';
 import type { Admission } from '../core/capacity.js';
 import { checkIncomingJob, insertJob, toIncomingJob } from '../successors/new-jobs.js';
@@ -43,7 +41,10 @@ export class JobSchedulers {
     this.#jobs = jobs;
   }
 
-  schedule({ id, action, fields: pairs }: FieldsOf<'bullmq.schedule'>, context: BullMQContext): Outcome | BlockedKey {
+  schedule(
+    { id, action, fields: pairs }: FieldsOf<'bullmq.schedule'>,
+    context: BullMQContext,
+  ): OutcomeOf<'bullmq.schedule'> | BlockedKey {
     const { queue, at } = context;
     const key = bullMQKeyOf(queue, 'scheduler', id);
     const blocked = this.#jobs.keys.findBlock(key);
@@ -62,7 +63,12 @@ export class JobSchedulers {
     return encodeResult(['', 0]);
   }
 
-  #upsert(id: string, previous: StoredScheduler | undefined, fields: SchedulerFields, context: BullMQContext): Outcome {
+  #upsert(
+    id: string,
+    previous: StoredScheduler | undefined,
+    fields: SchedulerFields,
+    context: BullMQContext,
+  ): OutcomeOf<'bullmq.schedule'> {
     const { queue, at } = context;
     const { name = '', data = '{}', opts = '{}', every, pattern, tz, limit, startDate, endDate } = fields;
     // As on Redis, a run that is due in a paused queue stays.
@@ -102,7 +108,7 @@ export class JobSchedulers {
   }
 
   /** Only the scheduler's latest job adds the next one, so a retry or a stall adds no second job. */
-  #advance(previous: StoredScheduler, fields: SchedulerFields, context: BullMQContext): Outcome {
+  #advance(previous: StoredScheduler, fields: SchedulerFields, context: BullMQContext): OutcomeOf<'bullmq.schedule'> {
     const { queue, at } = context;
     if (fields.producer !== jobIdAt(previous.id, previous.next)) return UNCHANGED;
     const every = toCount(previous.every);
@@ -123,7 +129,7 @@ export class JobSchedulers {
     admission: Admission,
     fields: SchedulerFields,
     { queue, at }: BullMQContext,
-  ): Outcome {
+  ): OutcomeOf<'bullmq.schedule'> {
     const { lifecycle, keys, queues } = this.#jobs;
     const { id, name, data, next } = scheduler;
     const { now = 0, job_options = '{}', priority, front, drop_completed, drop_failed } = fields;

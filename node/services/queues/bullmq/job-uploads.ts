@@ -11,8 +11,14 @@ import { fromPairs } from '../../../../protocol/schema/primitives/named-values.j
 import type { BullMQJob } from '../../../../protocol/schema/services/queues/bullmq.js';
 import { BULLMQ_SERVICE } from '../../../../protocol/schema/services/queues/bullmq.js';
 import { hasBudget } from '../../../engine/entry-budget.js';
-import type { Instant, Outcome, Position } from '../../../engine/service.js';
-import { rejection } from '../../../engine/service.js';
+import {
+  encodeResult,
+  type Instant,
+  type OutcomeOf,
+  type Position,
+  type Rejection,
+  rejection,
+} from '../../../engine/service.js';
 import { indexBy } from '../../../engine/tables/indexes.js';
 import type { RowCodec } from '../../../engine/tables/stored-table.js';
 import { plainRow, recordRow } from '../../../engine/tables/stored-table.js';
@@ -23,7 +29,6 @@ import { BYTES_PER_ROW } from '../../../engine/tables/work-budget.js';
 import type { MessageVolume } from '../../messages/counts.js';
 import type { BlockedKey } from '../../transactions/direct-keys.js';
 import type { JobChunks } from '../chunks/job-chunks.js';
-import { encodeResult } from '../commands/commands.js';
 import { volumeOf } from '../commands/produce-handler.js';
 import { addVolumes, ZERO_VOLUME } from '../core/capacity.js';
 import type { JobRowCodec, JobTable } from '../core/job-table.js';
@@ -107,7 +112,7 @@ export class JobUploads {
   add(
     { now, jobs: wires, options }: FieldsOf<'bullmq.add'>,
     { queue, session, at }: BullMQContext,
-  ): Outcome | BlockedKey {
+  ): OutcomeOf<'bullmq.add'> | BlockedKey {
     const jobs = wires.map((wire) => toIncomingJob(queue, wire, now, at));
     const { staged, atomic = staged !== undefined } = fromPairs(options);
     const key: UploadKey = staged === undefined ? this.#findFreeKey(at) : [session, staged[0]];
@@ -142,7 +147,10 @@ export class JobUploads {
     return encodeResult(verdicts);
   }
 
-  stage({ upload: number, jobs: wires }: FieldsOf<'bullmq.stage'>, { queue, session, at }: BullMQContext): Outcome {
+  stage(
+    { upload: number, jobs: wires }: FieldsOf<'bullmq.stage'>,
+    { queue, session, at }: BullMQContext,
+  ): OutcomeOf<'bullmq.stage'> {
     const key: UploadKey = [session, number];
     const upload = this.#uploads.get(key) ?? newUpload(queue);
     if (wires === null) this.#discard(key);
@@ -198,12 +206,12 @@ export class JobUploads {
     return [0, number];
   }
 
-  #check(upload: Upload, jobs: readonly IncomingJob[], at: Instant): Outcome | undefined {
+  #check(upload: Upload, jobs: readonly IncomingJob[], at: Instant): Rejection | undefined {
     const invalid = jobs.map((job) => checkIncomingJob(upload.queue, job) ?? this.#checkReferences(job)).find(Boolean);
     return invalid ?? this.#intake.checkCapacity(volumesOf(upload, jobs), upload.end - upload.next + jobs.length, at);
   }
 
-  #checkReferences({ queue, body, fields }: IncomingJob): Outcome | undefined {
+  #checkReferences({ queue, body, fields }: IncomingJob): Rejection | undefined {
     return this.#chunks.check(queue, body) ?? this.#chunks.check(queue, fields.result);
   }
 

@@ -8,12 +8,11 @@ import { bullMQKeyOf } from '../../../../protocol/schema/services/queues/bullmq-
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import { isFencedRead, listInSteps } from '../../../engine/listing-steps.js';
 import { fillPage, ResponsePage } from '../../../engine/paging.js';
-import { type Instant, type Outcome, rejection } from '../../../engine/service.js';
+import { encodeResult, type Instant, type OutcomeOf, rejection } from '../../../engine/service.js';
 import { MemoryIndex } from '../../../engine/tables/table.js';
 import { compareStrings } from '../../../engine/tables/table-keys.js';
 import { BYTES_PER_ROW } from '../../../engine/tables/work-budget.js';
 import { type DirectKeys, tryDecode } from '../../transactions/direct-keys.js';
-import { encodeResult } from '../commands/commands.js';
 import { toCount } from './stored-jobs.js';
 
 /** `suffix` is the end of the scheduler's key: its escaped or hashed id. */
@@ -54,7 +53,7 @@ export class KeyListings {
     keys.onWritten((key) => this.#onWritten(key));
   }
 
-  listValues(queue: string, { kind, cursor: after }: FieldsOf<'bullmq.values'>): Outcome {
+  listValues(queue: string, { kind, cursor: after }: FieldsOf<'bullmq.values'>): OutcomeOf<'bullmq.values'> {
     const prefix = bullMQKeyOf(queue, kind);
     const page = new ResponsePage<Buffer>(VALUES_PER_STEP);
     let [last, examined] = [after, 0];
@@ -66,7 +65,11 @@ export class KeyListings {
     return encodeResult([page.rows, '']);
   }
 
-  listSchedulers(queue: string, { offset, most, reverse }: FieldsOf<'bullmq.schedulers'>, now: Instant): Outcome {
+  listSchedulers(
+    queue: string,
+    { offset, most, reverse }: FieldsOf<'bullmq.schedulers'>,
+    now: Instant,
+  ): OutcomeOf<'bullmq.schedulers'> {
     // Replicas have loaded different queues, so they would not agree on what fits into one log entry.
     if (isFencedRead(now))
       return rejection('INVALID', 'cannot list job schedulers with a fencing token: omit the token');

@@ -2,8 +2,8 @@
 import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { toPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import { BULLMQ_SERVICE } from '../../../../protocol/schema/services/queues/bullmq.js';
-import type { Instant, Outcome } from '../../../engine/service.js';
-import { encodeResult } from '../commands/commands.js';
+import type { ResultValue } from '../../../engine/encoded.js';
+import { encodeResult, type Instant, type OutcomeOf } from '../../../engine/service.js';
 import { shardCapacityOf } from '../core/limits.js';
 import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
 import { saturatingAdd } from '../lifecycle/message-lifecycle.js';
@@ -13,7 +13,11 @@ import type { BullMQContext, JobReference, StoredJobs } from './stored-jobs.js';
 
 const EXAMINED_IDS_MAX = BULLMQ_SERVICE.limits.bullmq_jobs_per_command_max.value;
 
-export function reserve(jobs: StoredJobs, fields: FieldsOf<'bullmq.reserve'>, { queue, at }: BullMQContext): Outcome {
+export function reserve(
+  jobs: StoredJobs,
+  fields: FieldsOf<'bullmq.reserve'>,
+  { queue, at }: BullMQContext,
+): OutcomeOf<'bullmq.reserve'> {
   const { lifecycle, queues } = jobs;
   const { last_id = 0, window: [count, left_ms] = [0, 0] } = fields;
   // The limit on queues with settings then bounds the windows.
@@ -30,11 +34,11 @@ export function readInventory(
   queue: string,
   { references }: FieldsOf<'bullmq.inventory'>,
   now: Instant,
-): Outcome {
+): OutcomeOf<'bullmq.inventory'> {
   const { ids, capacity, settings, limits, jobTables, retention } = jobs.lifecycle;
   const [own, shard] = [capacity.contentsOf(queue), capacity.shardContents];
   const [ownLimit, shardLimit] = [settings.capacityOf(queue), shardCapacityOf(limits)];
-  const figures = toPairs({
+  const figures = toPairs<ResultValue<'bullmq.inventory'>[0][number]>({
     last_id: ids.last(queue),
     issued_id: findIssuedId(jobs.lifecycle, queue),
     queue_jobs: [own.size - own.deadLetters.messages, ownLimit.messages],
@@ -57,7 +61,12 @@ function findIssuedId({ ids, settings, identities }: MessageLifecycle, queue: st
   return id;
 }
 
-function describeJob(jobs: StoredJobs, queue: string, job: JobReference, { date, wall = 0 }: Instant) {
+function describeJob(
+  jobs: StoredJobs,
+  queue: string,
+  job: JobReference,
+  { date, wall = 0 }: Instant,
+): ResultValue<'bullmq.inventory'>[1][number] {
   const id = jobs.find(queue, job);
   if (id === undefined) return [0, 0, false];
   const location = jobs.stateOf(queue, id) === 'delayed' ? jobs.lifecycle.locate(queue, id) : undefined;

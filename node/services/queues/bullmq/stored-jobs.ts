@@ -11,7 +11,7 @@ import type { JobUpdate } from '../../../../protocol/schema/services/queues/job-
 import { JOB_KEY_BYTES_MAX, PRIORITY } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import { RULES_V7 } from '../../../engine/rules.js';
-import type { Instant, Outcome, Position } from '../../../engine/service.js';
+import type { Instant, Position, Rejection } from '../../../engine/service.js';
 import { rejection } from '../../../engine/service.js';
 import { failuresOf, STATES, stateOf } from '../../messages/state-bits.js';
 import type { DirectKeys } from '../../transactions/direct-keys.js';
@@ -37,7 +37,7 @@ const VISIBILITY_MS_MAX = QUEUE_SERVICE.limits.visibility_ms_max.value;
 
 export const visibilityOfLock = (lock_ms: number) => Math.min(lock_ms || 1, VISIBILITY_MS_MAX) + LOCK_MARGIN_MS;
 
-export function refuse(refusal: keyof typeof REFUSALS): Outcome {
+export function refuse(refusal: keyof typeof REFUSALS): Rejection {
   return rejection('WRONG_STATE', `BullMQ's rules refuse the call: ${refusal}`, { refusal: REFUSALS[refusal] });
 }
 
@@ -221,7 +221,7 @@ export interface BullMQContext extends QueueCommandContext {
 }
 
 /** Encodes a value that has parts from a command and from storage, or returns an error response. */
-export function tryEncode(value: unknown, bytes_max: number = LIMITS.body_bytes_max): Buffer | Outcome {
+export function tryEncode(value: unknown, bytes_max: number = LIMITS.body_bytes_max): Buffer | Rejection {
   try {
     const bytes = encode(value);
     if (bytes.length <= bytes_max) return bytes;

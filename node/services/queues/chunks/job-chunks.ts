@@ -6,7 +6,7 @@ import { oneOf, text, u32 } from '../../../../protocol/encoding/fields.js';
 import { type ChunkedValue, parseReference, type ValueReference } from '../../../../protocol/schema/chunked-values.js';
 import { VALUE_ID_LENGTH } from '../../../../protocol/schema/services/queues/job-chunks.js';
 import { RULES_V8, RULES_V9, StateMachineRules } from '../../../engine/rules.js';
-import { type Instant, type Outcome, rejection } from '../../../engine/service.js';
+import { type Instant, type Rejection, rejection } from '../../../engine/service.js';
 import type { PagedIndex } from '../../../engine/tables/paged-table.js';
 import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
 import { numberRow, recordRow } from '../../../engine/tables/stored-table.js';
@@ -30,7 +30,7 @@ interface Hold extends ChunkedValue {
 
 const HOLD_ROW = recordRow({ id: text(VALUE_ID_LENGTH), size: u32, account: oneOf(...ACCOUNTS) });
 
-export function rejectMissingUpload(queue: string, id: string): Outcome {
+export function rejectMissingUpload(queue: string, id: string): Rejection {
   return rejection(
     'INVALID',
     `the upload of a large value to queue ${queue} is incomplete, or has ended with its session or lease: the command had no effect, so send the value again`,
@@ -71,7 +71,7 @@ export class JobChunks {
   }
 
   /** Returns an error response if a body or result is a reference that no job of the queue can have. */
-  check(queue: string, bytes: StoredBytes): Outcome | undefined {
+  check(queue: string, bytes: StoredBytes): Rejection | undefined {
     const reference = this.referenceIn(bytes);
     if (reference === undefined || this.values.findComplete(queue, reference)?.holderCount) return undefined;
     return rejectMissingUpload(queue, reference.id);

@@ -5,11 +5,11 @@
 import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
 import { PRIORITY } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { RULES_V5 } from '../../../engine/rules.js';
-import type { Outcome } from '../../../engine/service.js';
+import { encodeResult, type OutcomeOf, type Rejection } from '../../../engine/service.js';
 import { queueFullError } from '../core/capacity.js';
 import { STATE_MASKS } from '../core/state-names.js';
 import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
-import { encodeResult, type QueueCommandContext } from './commands.js';
+import type { QueueCommandContext } from './commands.js';
 import { purgeSelection } from './purge.js';
 
 /** The states that a purge removes by default: all except in-flight messages. */
@@ -23,7 +23,7 @@ export function purgePage(
   stateMask: number,
   belowId: number,
   context: QueueCommandContext,
-): Outcome {
+): OutcomeOf<'queue.clear'> {
   return encodeResult(purgeBelow(lifecycle, stateMask, belowId || lifecycle.ids.last(context.queue) + 1, context));
 }
 
@@ -43,7 +43,11 @@ function purgeBelow(
 }
 
 /** Purges one page of all jobs. The completed jobs go last, and are not counted, because they were not in the queue. */
-export function emptyPage(lifecycle: MessageLifecycle, belowId: number, context: QueueCommandContext): Outcome {
+export function emptyPage(
+  lifecycle: MessageLifecycle,
+  belowId: number,
+  context: QueueCommandContext,
+): OutcomeOf<'queue.empty'> {
   const { queue, at } = context;
   const end = belowId || lifecycle.ids.last(queue) + 1;
   const [count, next] = purgeBelow(lifecycle, DEFAULT_PURGE_MASK | STATE_MASKS.taken, end, context);
@@ -60,7 +64,7 @@ export function redrivePage(
   limit: number,
   cursor: RedriveCursor,
   { queue, at }: QueueCommandContext,
-): { readonly count: number; readonly next: RedriveCursor } | Outcome {
+): { readonly count: number; readonly next: RedriveCursor } | Rejection {
   const start = cursor ?? [PRIORITY.highest, 0, lifecycle.ids.last(queue)];
   // Each job changes a row, so the work budget ends before this many jobs.
   const beyondBudget = (at.work?.rows_max ?? Number.POSITIVE_INFINITY) + 1;

@@ -1,15 +1,25 @@
 /** Handles the queue commands that produce, settle, configure and purge, but not those that consume messages. */
 
-import { encode } from '../../../../protocol/encoding/codec.js';
 import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { FOLLOW_UP } from '../../../../protocol/schema/services/queues/queue-delivery.js';
 import { NEW_MESSAGE } from '../../../../protocol/schema/services/queues/queue-fields.js';
 import { ACK_STATUS, DEFAULT_QUEUE, QUEUE_NAMING } from '../../../../protocol/schema/services/queues/queue-model.js';
 import type { QueueSettingsChange } from '../../../../protocol/schema/services/queues/queue-settings.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
+import { encodeTyped } from '../../../engine/encoded.js';
 import { NULL_VALUE, writeInteger } from '../../../engine/fast-codec.js';
 import { RULES_V4, RULES_V5, RULES_V6 } from '../../../engine/rules.js';
-import { type Command, changeResult, type Instant, type Outcome, rejection, result } from '../../../engine/service.js';
+import {
+  type Command,
+  changeResult,
+  encodeResult,
+  type Instant,
+  type Outcome,
+  type OutcomeOf,
+  type Rejection,
+  rejection,
+  result,
+} from '../../../engine/service.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import type { MessageVolume } from '../../messages/counts.js';
 import { NEW_RECORD } from '../../messages/message-page.js';
@@ -64,21 +74,24 @@ export class QueueCommands {
     this.#produceHandler = new ProduceHandler(lifecycle, limits);
   }
 
-  produce(argument: FieldsOf<'queue.produce'>, { queue, at }: QueueCommandContext): Outcome {
+  produce(argument: FieldsOf<'queue.produce'>, { queue, at }: QueueCommandContext): OutcomeOf<'queue.produce'> {
     // Released entries serve the queue even if they are rejected.
     this.#lifecycle.changedQueues.mark(queue);
     return this.#produceHandler.produce(queue, argument, at);
   }
 
   /** Enqueues each message that fits. Failing the whole batch would make the client retry it out of order. */
-  enqueueMany({ bodies }: FieldsOf<'queue.enqueue_many'>, { queue, at }: QueueCommandContext): Outcome {
+  enqueueMany(
+    { bodies }: FieldsOf<'queue.enqueue_many'>,
+    { queue, at }: QueueCommandContext,
+  ): OutcomeOf<'queue.enqueue_many'> {
     for (const body of bodies) {
       const tooBig = this.#lifecycle.checkBody(queue, body);
       if (tooBig !== undefined) return tooBig;
     }
     const ids: number[] = [];
     let accepted = 0;
-    let firstRejection: Outcome | undefined;
+    let firstRejection: Rejection | undefined;
     for (const body of bodies) {
       const rejection = this.#lifecycle.capacity.checkAdd(queue, volumeOf(body), at);
       // Stop if the queue cannot be created: that applies to every message, and the check is expensive.
@@ -91,7 +104,10 @@ export class QueueCommands {
     return result(encodeMessageIds(ids));
   }
 
-  produceToGroup({ group, messages }: FieldsOf<'queue.line'>, { queue, at }: QueueCommandContext): Outcome {
+  produceToGroup(
+    { group, messages }: FieldsOf<'queue.line'>,
+    { queue, at }: QueueCommandContext,
+  ): OutcomeOf<'queue.line'> {
     if (group === '' || messages.some((message) => NEW_MESSAGE.toFields(message).delay_ms > 0))
       return rejection('INVALID', 'messages in a message group need a group name and cannot have a delay');
     // Released entries serve the queue even if they are rejected.
@@ -103,7 +119,7 @@ export class QueueCommands {
   acknowledge(
     { receipts, follow_ups: followUps }: FieldsOf<'queue.ack'>,
     { queue, at, serveWaiters }: QueueCommandContext,
-  ): Outcome {
+  ): OutcomeOf<'queue.ack'> {
     if (followUps.length > 0) {
       const acks = receipts.map(([id, delivery]) => [queue, id, delivery] as const);
       const rejection =
@@ -130,7 +146,7 @@ export class QueueCommands {
   acknowledgeWithResult(
     { id, delivery, result: value }: FieldsOf<'queue.finish'>,
     { queue, at }: QueueCommandContext,
-  ): Outcome {
+  ): OutcomeOf<'queue.finish'> {
     const { code, delivery: currentDelivery, location } = checkAndCountReceipt(this.#lifecycle, queue, id, delivery);
     const refusal = location && checkResults(this.#lifecycle, [{ queue, id, result: value }]);
     if (refusal !== undefined) return refusal;
@@ -139,7 +155,10 @@ export class QueueCommands {
     return encodeResult([code, currentDelivery]);
   }
 
-  reportProgress({ id, delivery, value }: FieldsOf<'queue.progress'>, { queue, at }: QueueCommandContext): Outcome {
+  reportProgress(
+    { id, delivery, value }: FieldsOf<'queue.progress'>,
+    { queue, at }: QueueCommandContext,
+  ): OutcomeOf<'queue.progress'> {
     const { events, pressure, sessionless } = this.#lifecycle;
     const receipt = this.#resolveReceipt(queue, id, delivery);
     if ('form' in receipt) return receipt;
@@ -148,8 +167,8 @@ export class QueueCommands {
     return encodeResult(sessionless.setProgress(queue, id, delivery, value) || events.retentionOf(queue) > 0);
   }
 
-  configure({ changes }: FieldsOf<'queue.configure'>, context: QueueCommandContext): Outcome {
-    const encodeSettings = () => encode(this.#lifecycle.settings.list(context.queue, context.at));
+  configure({ changes }: FieldsOf<'queue.configure'>, context: QueueCommandContext): OutcomeOf<'queue.configure'> {
+    const encodeSettings = () => encodeTyped(this.#lifecycle.settings.list(context.queue, context.at));
     const previous = encodeSettings();
     const refusal = this.changeSettings(Object.fromEntries(changes), context);
     if (refusal !== undefined) return refusal;
@@ -158,11 +177,14 @@ export class QueueCommands {
   }
 
   /** Applies all of `change`, or returns an error response and changes nothing. */
-  changeSettings(change: QueueSettingsChange, { queue, at }: QueueCommandContext): Outcome | undefined {
+  changeSettings(change: QueueSettingsChange, { queue, at }: QueueCommandContext): Rejection | undefined {
     return this.#lifecycle.settings.update(queue, change, at);
   }
 
-  nack({ id, delivery, delay_ms, release }: FieldsOf<'queue.nack'>, context: QueueCommandContext): Outcome {
+  nack(
+    { id, delivery, delay_ms, release }: FieldsOf<'queue.nack'>,
+    context: QueueCommandContext,
+  ): OutcomeOf<'queue.nack'> {
     const { queue, at } = context;
     return this.#returnMessage(context, id, delivery, (location) => {
       if (release) releaseJob(this.#lifecycle, queue, location, delay_ms ?? 0, at);
@@ -170,7 +192,10 @@ export class QueueCommands {
     });
   }
 
-  fail({ id, delivery, delay_ms, reason, stack }: FieldsOf<'queue.fail'>, context: QueueCommandContext): Outcome {
+  fail(
+    { id, delivery, delay_ms, reason, stack }: FieldsOf<'queue.fail'>,
+    context: QueueCommandContext,
+  ): OutcomeOf<'queue.fail'> {
     return this.#returnMessage(context, id, delivery, (location) =>
       failJob(this.#lifecycle, context.queue, location, 'nack', delay_ms, context.at, { reason, stack }),
     );
@@ -179,7 +204,7 @@ export class QueueCommands {
   extend(
     { id, delivery, visibility_ms: requested_ms, sessionless }: FieldsOf<'queue.extend'>,
     { queue, session, at }: QueueCommandContext,
-  ): Outcome {
+  ): OutcomeOf<'queue.extend'> {
     const chosen_ms = this.#lifecycle.sessionless.find(queue, id, delivery)?.visibility_ms;
     let visibility_ms = requested_ms || chosen_ms || this.#lifecycle.settings.get(queue).visibility_ms;
     if (visibility_ms > visibility_ms_max.value) return INVALID_VISIBILITY_TIMEOUT;
@@ -216,7 +241,10 @@ export class QueueCommands {
     return result(writeInteger(visibility_ms));
   }
 
-  reject({ id, delivery, reason }: FieldsOf<'queue.reject'>, { queue, at }: QueueCommandContext): Outcome {
+  reject(
+    { id, delivery, reason }: FieldsOf<'queue.reject'>,
+    { queue, at }: QueueCommandContext,
+  ): OutcomeOf<'queue.reject'> {
     this.#lifecycle.endHoldOfRemovedJob(queue, id, delivery);
     const receipt = this.#resolveReceipt(queue, id, delivery);
     if ('form' in receipt) return receipt;
@@ -232,7 +260,10 @@ export class QueueCommands {
   }
 
   /** Requeues jobs that no handler has started. */
-  returnUnstarted({ receipts }: FieldsOf<'queue.return'>, { queue, at }: QueueCommandContext): Outcome {
+  returnUnstarted(
+    { receipts }: FieldsOf<'queue.return'>,
+    { queue, at }: QueueCommandContext,
+  ): OutcomeOf<'queue.return'> {
     for (const [id, delivery] of receipts) {
       this.#lifecycle.endHoldOfRemovedJob(queue, id, delivery);
       const { code, location } = checkReceipt(this.#lifecycle, queue, id, delivery);
@@ -248,7 +279,7 @@ export class QueueCommands {
     id: number,
     delivery: number,
     settle: (location: MessageLocation) => void,
-  ): Outcome {
+  ): OutcomeOf<'queue.nack'> {
     this.#lifecycle.endHoldOfRemovedJob(queue, id, delivery);
     const receipt = this.#resolveReceipt(queue, id, delivery);
     if ('form' in receipt) return receipt;
@@ -266,7 +297,7 @@ export class QueueCommands {
     queue: string,
     id: number,
     delivery: number,
-  ): (ReceiptStatus & { readonly location: MessageLocation }) | Outcome {
+  ): (ReceiptStatus & { readonly location: MessageLocation }) | Rejection {
     const status = checkAndCountReceipt(this.#lifecycle, queue, id, delivery);
     const { location } = status;
     return location === undefined
@@ -278,7 +309,7 @@ export class QueueCommands {
     followUps: FieldsOf<'queue.ack'>['follow_ups'],
     freed: ReadonlyMap<string, MessageVolume>,
     at: Instant,
-  ): Outcome | undefined {
+  ): Rejection | undefined {
     const volumes = new Map(freed);
     for (const { queue: target, body, priority } of followUps.map(FOLLOW_UP.toFields)) {
       const invalid = QUEUE_NAMING.isValid(target)
@@ -319,8 +350,8 @@ export function checkAckedJobsExist(
   lifecycle: MessageLifecycle,
   receipts: readonly (readonly [queue: string, id: number, delivery: number, ...unknown[]])[],
   at: Instant,
-): Outcome | undefined {
-  let error: Outcome | undefined;
+): Rejection | undefined {
+  let error: Rejection | undefined;
   for (const [queue, id, delivery] of receipts) {
     const status = checkAndCountReceipt(lifecycle, queue, id, delivery);
     // A missing message was acknowledged before, so its follow-up messages have already been produced.
@@ -341,11 +372,7 @@ export function checkAndCountReceipt(
   return status;
 }
 
-export function encodeResult(value: unknown): Outcome {
-  return result(encode(value));
-}
-
-export function receiptError(queue: string, id: number, { code, delivery }: ReceiptStatus): Outcome | undefined {
+export function receiptError(queue: string, id: number, { code, delivery }: ReceiptStatus): Rejection | undefined {
   const details = { queue, id, delivery };
   if (code === ACK_STATUS.unknown)
     return rejection(
@@ -361,12 +388,12 @@ export function receiptError(queue: string, id: number, { code, delivery }: Rece
   );
 }
 
-function messageNotFound(queue: string, id: number): Outcome {
+function messageNotFound(queue: string, id: number): Rejection {
   return rejection('NOT_FOUND', `queue ${queue} has no message ${id}`, { queue, id });
 }
 
 /** Wraps a handler so that it receives the queue name, or the default queue's name if the command has none. */
-export function withQueueName<A>(handle: (argument: A, queue: string, now: Instant) => Outcome) {
-  return (argument: A, { name }: Pick<Command, 'name'>, now: Instant): Outcome =>
+export function withQueueName<A, O extends Outcome>(handle: (argument: A, queue: string, now: Instant) => O) {
+  return (argument: A, { name }: Pick<Command, 'name'>, now: Instant): O =>
     handle(argument, name || DEFAULT_QUEUE, now);
 }

@@ -1,11 +1,12 @@
 /** Handles `queue.follow` and `queue.emit`. */
-import { encode } from '../../../../protocol/encoding/codec.js';
+import type { FieldValue } from '../../../../protocol/encoding/fields.js';
 import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { toPairs } from '../../../../protocol/schema/primitives/named-values.js';
+import type { EVENT_ROW } from '../../../../protocol/schema/services/queues/queue-events.js';
 import { JOB_EVENTS } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import { ResponsePage } from '../../../engine/paging.js';
-import { type Instant, type Outcome, rejection, result } from '../../../engine/service.js';
+import { encodeResult, type Instant, type OutcomeOf, type Rejection, rejection } from '../../../engine/service.js';
 import { coversJob, isLifecycleEvent, isRangeEvent } from '../events/event-log.js';
 import { EVENT_BYTES_PER_PAGE_MAX } from '../events/events.js';
 import type { QueueStores } from '../lifecycle/queue-stores.js';
@@ -17,7 +18,7 @@ export function followEvents(
   queue: string,
   { job, lifecycle, continues, after: given }: FieldsOf<'queue.follow'>,
   now: Instant,
-): Outcome {
+): OutcomeOf<'queue.follow'> {
   const { events } = stores;
   const { firstEventNumber, lastEventNumber } = events.eventRangeOf(queue);
   const after = given ?? (job === undefined ? lastEventNumber : firstEventNumber - 1);
@@ -26,7 +27,7 @@ export function followEvents(
   if (invalid !== undefined) return invalid;
   const start = Math.max(firstEventNumber, after + 1);
   const end = Math.min(lastEventNumber, start + EVENTS_PER_PAGE_MAX - 1);
-  const page = new ResponsePage(EVENTS_PER_PAGE_MAX);
+  const page = new ResponsePage<FieldValue<typeof EVENT_ROW>>(EVENTS_PER_PAGE_MAX);
   let last = start - 1;
   for (let bytes = 0; last < end && bytes <= EVENT_BYTES_PER_PAGE_MAX; last++) {
     const event = events.storedEventAt(queue, last + 1);
@@ -39,18 +40,23 @@ export function followEvents(
     if (!page.add([last + 1, job ?? event.jobId, kind, Math.max(0, now.date - event.timestamp), value, name, key]))
       break;
   }
-  return result(encode(toPairs({ last, missed: start - 1 - after, more: last < lastEventNumber, events: page.rows })));
+  return encodeResult(toPairs({ last, missed: start - 1 - after, more: last < lastEventNumber, events: page.rows }));
 }
 
-export function emitEvent(stores: QueueStores, queue: string, { value }: FieldsOf<'queue.emit'>, at: Instant): Outcome {
+export function emitEvent(
+  stores: QueueStores,
+  queue: string,
+  { value }: FieldsOf<'queue.emit'>,
+  at: Instant,
+): OutcomeOf<'queue.emit'> {
   const { events } = stores;
   const invalid = checkLifecycleEvents(stores, queue);
   if (invalid !== undefined) return invalid;
   events.record(queue, 0, 'custom', value ?? null, at);
-  return result(encode([['number', events.eventRangeOf(queue).lastEventNumber]]));
+  return encodeResult([['number', events.eventRangeOf(queue).lastEventNumber]]);
 }
 
-function checkLifecycleEvents({ settings, events }: QueueStores, queue: string): Outcome | undefined {
+function checkLifecycleEvents({ settings, events }: QueueStores, queue: string): Rejection | undefined {
   if (settings.get(queue).lifecycle_events && events.retentionOf(queue) > 0) return undefined;
   return rejection(
     'INVALID',

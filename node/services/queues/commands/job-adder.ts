@@ -2,7 +2,7 @@ import { JOB_OPTIONS, type JobOptionEntry } from '../../../../protocol/schema/se
 import type { AddResult, AddressedJob } from '../../../../protocol/schema/services/queues/jobs.js';
 import { DEFAULT_QUEUE, QUEUE_NAMING } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { RULES_V6 } from '../../../engine/rules.js';
-import { type Instant, type Outcome, rejection } from '../../../engine/service.js';
+import { type Instant, type Rejection, rejection } from '../../../engine/service.js';
 import { findViolation } from '../../../engine/validate.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import type { MessageVolume } from '../../messages/counts.js';
@@ -21,7 +21,7 @@ const GROUP_WITH_DELAY = rejection('INVALID', 'a job in a message group cannot h
 let lastParsed: { entries: readonly JobOptionEntry[]; values: NewJob['options'] } = { entries: [], values: {} };
 
 /** Converts jobs from the wire format. Returns an error response if a queue name or an option is invalid. */
-export function parseJobs(jobs: readonly AddressedJob[]): NewJob[] | Outcome {
+export function parseJobs(jobs: readonly AddressedJob[]): NewJob[] | Rejection {
   const parsed: NewJob[] = [];
   for (const [queue, body, options] of jobs) {
     if (!QUEUE_NAMING.isValid(queue)) return rejection('INVALID', QUEUE_NAMING.rule);
@@ -35,7 +35,7 @@ export function parseJobs(jobs: readonly AddressedJob[]): NewJob[] | Outcome {
   return parsed;
 }
 
-function checkOptionBounds(options: readonly JobOptionEntry[]): Outcome | undefined {
+function checkOptionBounds(options: readonly JobOptionEntry[]): Rejection | undefined {
   for (const [name, value] of options) {
     const violation = findViolation(JOB_OPTIONS[name], value);
     if (violation !== undefined) return rejection('INVALID', `invalid job option: ${violation.message}`);
@@ -62,7 +62,7 @@ export class JobAdder {
     acked?: AckedJobs,
     freed?: ReadonlyMap<string, MessageVolume>,
     admission: Admission = 'add',
-  ): Outcome | undefined {
+  ): Rejection | undefined {
     const { features } = this.#lifecycle;
     for (const { queue, body, options } of jobs) {
       const invalid = options.group && options.delay_ms ? GROUP_WITH_DELAY : this.#lifecycle.checkBody(queue, body);
@@ -141,7 +141,7 @@ export class JobAdder {
     acked: AckedJobs | undefined,
     volumes: Map<string, MessageVolume>,
     admission: Admission,
-  ): Outcome | undefined {
+  ): Rejection | undefined {
     const { capacity, features, jobTables, uniqueJobs } = this.#lifecycle;
     let uniqueGrowth: UniqueGrowth | undefined;
     const dedupIdsByQueue = new Map<string, Set<string>>();

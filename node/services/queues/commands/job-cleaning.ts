@@ -1,11 +1,11 @@
 /** Handles `queue.clean`, which removes completed jobs, and other jobs by their age. */
 import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { toPairs } from '../../../../protocol/schema/primitives/named-values.js';
-import type { Outcome } from '../../../engine/service.js';
+import { encodeResult, type OutcomeOf } from '../../../engine/service.js';
 import { STATE_MASKS, stateNameAt } from '../core/state-names.js';
 import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
 import { DEFAULT_PURGE_MASK } from './bulk-operations.js';
-import { encodeResult, type QueueCommandContext } from './commands.js';
+import type { QueueCommandContext } from './commands.js';
 import { rejectChange, rejectMissingJob } from './job-errors.js';
 import { purgeSelection } from './purge.js';
 
@@ -14,7 +14,7 @@ export function cleanQueue(
   lifecycle: MessageLifecycle,
   { id, state, older_than_ms = 0, cursor = [] }: FieldsOf<'queue.clean'>,
   context: QueueCommandContext,
-): Outcome {
+): OutcomeOf<'queue.clean'> {
   const { queue, at } = context;
   if (id !== undefined) {
     const location = lifecycle.locate(queue, id);
@@ -46,7 +46,11 @@ function isOld(
   return created > 0 && created <= wall;
 }
 
-function removeJob(lifecycle: MessageLifecycle, id: number, { queue, at }: QueueCommandContext): Outcome {
+function removeJob(
+  lifecycle: MessageLifecycle,
+  id: number,
+  { queue, at }: QueueCommandContext,
+): OutcomeOf<'queue.clean'> {
   const isCompleted = lifecycle.retention.isCompleted(queue, id);
   if (isCompleted) lifecycle.retention.dropCompleted(queue, id, at);
   const state = isCompleted ? 'completed' : lifecycle.remove(queue, id, at);

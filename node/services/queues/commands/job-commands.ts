@@ -1,8 +1,14 @@
 /** Retries, cancels and reschedules jobs by their IDs. */
-import { encode } from '../../../../protocol/encoding/codec.js';
 import { queueOrDefault } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { NULL_VALUE, writeInteger } from '../../../engine/fast-codec.js';
-import { type Instant, type Outcome, rejection, result } from '../../../engine/service.js';
+import {
+  encodeResult,
+  type Instant,
+  type OutcomeOf,
+  type Rejection,
+  rejection,
+  result,
+} from '../../../engine/service.js';
 import type { MessageVolume } from '../../messages/counts.js';
 import { hasExpiry } from '../../messages/state-bits.js';
 import { fireTimer } from '../consumers/settlement.js';
@@ -13,19 +19,27 @@ import { dueTimeAfter, type MessageLifecycle, saturatingAdd } from '../lifecycle
 import type { QueueCommandContext } from './commands.js';
 import { rejectChange, rejectMissingJob, rejectThrottledJob } from './job-errors.js';
 
-export function retryJob(lifecycle: MessageLifecycle, id: number, context: QueueCommandContext): Outcome {
+export function retryJob(
+  lifecycle: MessageLifecycle,
+  id: number,
+  context: QueueCommandContext,
+): OutcomeOf<'queue.retry'> {
   const { queue, at } = context;
-  return redriveJob(lifecycle, queue, id, at) ?? result(encode(stateOfRetriedJob(lifecycle, id, context)));
+  return redriveJob(lifecycle, queue, id, at) ?? encodeResult(stateOfRetriedJob(lifecycle, id, context));
 }
 
 /** Retries a dead letter or a retained completed job. */
-export function rerunJob(lifecycle: MessageLifecycle, id: number, context: QueueCommandContext): Outcome {
+export function rerunJob(
+  lifecycle: MessageLifecycle,
+  id: number,
+  context: QueueCommandContext,
+): OutcomeOf<'queue.rerun'> {
   const { queue, at } = context;
   const retry = lifecycle.retention.isCompleted(queue, id) ? rerunCompleted : redriveJob;
-  return retry(lifecycle, queue, id, at) ?? result(encode([['state', stateOfRetriedJob(lifecycle, id, context)]]));
+  return retry(lifecycle, queue, id, at) ?? encodeResult([['state', stateOfRetriedJob(lifecycle, id, context)]]);
 }
 
-export function redriveJob(lifecycle: MessageLifecycle, queue: string, id: number, at: Instant): Outcome | undefined {
+export function redriveJob(lifecycle: MessageLifecycle, queue: string, id: number, at: Instant): Rejection | undefined {
   const location = lifecycle.locate(queue, id);
   if (location === undefined || stateNameAt(location) !== 'dead')
     return rejectChange(lifecycle, 'retry', queue, id, at);
@@ -38,7 +52,7 @@ export function rerunCompleted(
   queue: string,
   id: number,
   at: Instant,
-): Outcome | undefined {
+): Rejection | undefined {
   const body = lifecycle.retention.completed.get(queue, id)?.body;
   if (!body) {
     const message = `cannot retry job ${id} of queue ${queue}: release 0.3.0 did not retain its body; produce a new job`;
@@ -61,7 +75,11 @@ function stateOfRetriedJob(lifecycle: MessageLifecycle, id: number, { queue }: Q
 }
 
 /** Redrives those of the jobs that are dead letters, or none if a queue has no capacity for them. */
-export function retryJobs(lifecycle: MessageLifecycle, jobs: readonly JobKey[], at: Instant): Outcome {
+export function retryJobs(
+  lifecycle: MessageLifecycle,
+  jobs: readonly JobKey[],
+  at: Instant,
+): OutcomeOf<'queue.retry_many'> {
   const volumes = new Map<string, MessageVolume>();
   const dead = new Map<string, JobKey>();
   for (const [name, id] of jobs) {
@@ -78,19 +96,21 @@ export function retryJobs(lifecycle: MessageLifecycle, jobs: readonly JobKey[], 
   return result(writeInteger(dead.size));
 }
 
-/** Removes a job. `hidesBlocked` is for `queue.remove`, whose clients do not know the state `blocked`. */
 export function cancelJob(
   lifecycle: MessageLifecycle,
   id: number,
   { queue, at }: QueueCommandContext,
-  { hidesBlocked = false } = {},
-): Outcome {
+): OutcomeOf<'queue.discard'> {
   const state = lifecycle.remove(queue, id, at);
   if (state === undefined) return rejectMissingJob(lifecycle, 'remove', queue, id, at);
-  return result(encode(state === 'blocked' && hidesBlocked ? 'delayed' : state));
+  return encodeResult(state);
 }
 
-export function cancelJobs(lifecycle: MessageLifecycle, jobs: readonly JobKey[], at: Instant): Outcome {
+export function cancelJobs(
+  lifecycle: MessageLifecycle,
+  jobs: readonly JobKey[],
+  at: Instant,
+): OutcomeOf<'queue.discard_many'> {
   let count = 0;
   for (const [name, id] of jobs) {
     const queue = queueOrDefault(name);
@@ -105,7 +125,7 @@ export function rescheduleJob(
   id: number,
   delay_ms: number,
   { queue, at }: Pick<QueueCommandContext, 'queue' | 'at'>,
-): Outcome {
+): OutcomeOf<'queue.reschedule'> {
   const location = lifecycle.locate(queue, id);
   const verb = delay_ms === 0 ? 'promote' : 'reschedule';
   if (location === undefined || stateNameAt(location) !== 'delayed')

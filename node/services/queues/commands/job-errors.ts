@@ -1,7 +1,7 @@
 /** The errors for a job that cannot be changed. Each names the job's state, and the call that applies in that state. */
 import type { JobState } from '../../../../protocol/schema/services/queues/job-admin.js';
 import { RULES_V5, RULES_V10 } from '../../../engine/rules.js';
-import { type Instant, type Outcome, rejection } from '../../../engine/service.js';
+import { type Instant, type Rejection, rejection } from '../../../engine/service.js';
 import { stateNameAt } from '../core/state-names.js';
 import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
 
@@ -21,7 +21,7 @@ export function rejectChange(
   queue: string,
   id: number,
   at: Instant,
-): Outcome {
+): Rejection {
   const location = lifecycle.messages.find(queue)?.find(id);
   const [event] = lifecycle.events.lastEventOf(queue, id, at.date) ?? [];
   const isCompleted = at.rulesVersion < RULES_V5 ? event === 'completed' : lifecycle.retention.isCompleted(queue, id);
@@ -39,7 +39,7 @@ export function rejectThrottledJob(
   id: number,
   delay_ms: number,
   { date }: Instant,
-): Outcome | undefined {
+): Rejection | undefined {
   const group = groups.groupOf(queue, id);
   const { paused_ms, rate_limited_ms } = groupThrottles.remaining(queue, group, date);
   if (Math.max(paused_ms, rate_limited_ms) <= delay_ms) return undefined;
@@ -51,7 +51,7 @@ export function rejectThrottledJob(
   return rejection('WRONG_STATE', message, { queue, id, state: 'delayed' });
 }
 
-export function rejectNoCompletedJobs(queue: string): Outcome {
+export function rejectNoCompletedJobs(queue: string): Rejection {
   return rejection('INVALID', `queue ${queue} does not retain completed jobs: set its keep_completed or keep_ms first`);
 }
 
@@ -61,7 +61,7 @@ export function rejectMissingJob(
   queue: string,
   id: number,
   at: Instant,
-): Outcome {
+): Rejection {
   const message = `cannot ${verb} job ${id} of queue ${queue}: ${explainMissingJob(lifecycle, queue, id, at)}`;
   // Details count towards the size of cached responses, so all replicas must add the state at the same index.
   const hasState = at.rulesVersion >= RULES_V10 && lifecycle.retention.isCompleted(queue, id);

@@ -1,12 +1,14 @@
 /** Serves `queue.jobs` and `queue.counts`. A request examines a bounded number of jobs, and returns a cursor. */
-import { encode } from '../../../../protocol/encoding/codec.js';
+
 import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { toPairs } from '../../../../protocol/schema/primitives/named-values.js';
+import { JOB_ROW } from '../../../../protocol/schema/services/queues/job-admin.js';
 import { MESSAGE_STATES, PRIORITY } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
+import type { ResultRow, ResultValue } from '../../../engine/encoded.js';
 import { ResponsePage } from '../../../engine/paging.js';
 import { RULES_V5, RULES_V6 } from '../../../engine/rules.js';
-import { type Instant, type Outcome, rejection, result } from '../../../engine/service.js';
+import { encodeResult, type Instant, type OutcomeOf, rejection } from '../../../engine/service.js';
 import type { Backlog, MessageLocation } from '../../messages/backlog.js';
 import { parseBacklogName } from '../../messages/message-queue.js';
 import { RESPONSE_BYTES_MAX } from '../core/limits.js';
@@ -37,7 +39,12 @@ const EXAMINED_MESSAGES_MAX = 20_000;
 /** Following a link can read the state store. */
 const LINK_COST = 10;
 
-export function listJobs(lifecycle: MessageLifecycle, queue: string, selection: Selection, now: Instant): Outcome {
+export function listJobs(
+  lifecycle: MessageLifecycle,
+  queue: string,
+  selection: Selection,
+  now: Instant,
+): OutcomeOf<'queue.jobs'> {
   const { state, by_finish = state === 'completed', most = PAGE_JOBS_MAX, brief } = selection;
   const finishedState = state === 'completed' || state === 'dead' ? state : undefined;
   if (by_finish ? finishedState === undefined : state === 'completed')
@@ -59,7 +66,9 @@ export function listJobs(lifecycle: MessageLifecycle, queue: string, selection: 
   const page = new ResponsePage<JobRow>(Math.min(Math.max(most, 1), PAGE_JOBS_MAX));
   const rowOf = ({ id, sequence }: Candidate): JobRow => {
     const row = getJob(lifecycle, queue, id, now, brief) as JobRow;
-    return state === 'completed' ? (row.with(8, [...row[8], ['position', sequence]]) as never) : row;
+    if (state !== 'completed') return row;
+    const fields = JOB_ROW.toFields(row);
+    return JOB_ROW.toTuple({ ...fields, attributes: [...fields.attributes, ['position', sequence]] });
   };
   let { offset = 0, cursor } = start;
   let [cost, bytes] = [0, 0];
@@ -69,12 +78,12 @@ export function listJobs(lifecycle: MessageLifecycle, queue: string, selection: 
     const hasReadEnough = (page.rows.length > 0 && bytes > RESPONSE_BYTES_MAX) || endsWithOmittedBody(page.rows);
     const isLast = page.isFull || cost >= EXAMINED_MESSAGES_MAX || hasReadEnough;
     if (isLast || (isWanted && !page.add(rowOf(candidate))))
-      return result(encode(toPairs({ jobs: page.rows, cursor, offset })));
+      return encodeResult(toPairs({ jobs: page.rows, cursor, offset }));
     if (candidate.isSelected && !isWanted) offset--;
     cost += candidate.cost;
     ({ cursor } = candidate);
   }
-  return result(encode([['jobs', page.rows]]));
+  return encodeResult([['jobs', page.rows]]);
 }
 
 /** Returns undefined if the number of selected jobs is unknown. */
@@ -169,10 +178,14 @@ function* finishedCandidates(
 }
 
 /** Returns the number of jobs in each state, of one priority or of all. */
-export function countJobs(lifecycle: MessageLifecycle, queue: string, { priority }: FieldsOf<'queue.counts'>) {
+export function countJobs(
+  lifecycle: MessageLifecycle,
+  queue: string,
+  { priority }: FieldsOf<'queue.counts'>,
+): ResultValue<'queue.counts'> {
   const backlogs = backlogsOf(lifecycle, queue, priority);
   return [
-    ...MESSAGE_STATES.map((state) => [state, countInBacklogs(backlogs, STATE_MASKS[state])]),
+    ...MESSAGE_STATES.map((state): ResultRow<'queue.counts'> => [state, countInBacklogs(backlogs, STATE_MASKS[state])]),
     ['completed', lifecycle.retention.lists.countOf(queue, 'completed', priority)],
   ];
 }

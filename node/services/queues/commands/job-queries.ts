@@ -1,11 +1,10 @@
 /** Serves `queue.get` and `queue.lookup`. */
-import { encode } from '../../../../protocol/encoding/codec.js';
 import type { FieldsOf, ResultOf } from '../../../../protocol/schema/operations.js';
 import { toPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import { JOB_ADMIN_SERVICE } from '../../../../protocol/schema/services/queues/job-admin.js';
 import { fillPage } from '../../../engine/paging.js';
 import { RULES_V5 } from '../../../engine/rules.js';
-import { type Instant, type Outcome, rejection, result } from '../../../engine/service.js';
+import { encodeResult, type Instant, type OutcomeOf, rejection } from '../../../engine/service.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import { failuresOf, hasExpiry } from '../../messages/state-bits.js';
 import type { JobProperty } from '../core/job-feature.js';
@@ -45,16 +44,16 @@ export function lookUpJob(
   queue: string,
   { key, unique, group = '', with_body, ...given }: FieldsOf<'queue.lookup'>,
   now: Instant,
-): Outcome {
+): OutcomeOf<'queue.lookup'> {
   const { identities, uniqueJobs, retention, messages } = lifecycle;
   if ([given.id, key, unique].filter((value) => value !== undefined).length !== 1)
     return rejection('INVALID', 'select the job by exactly one of its ID, its key and its unique key');
   const id =
     given.id ??
     (unique === undefined ? identities.findId(queue, key) : uniqueJobs.findId(queue, group, unique, now.date));
-  if (id === undefined || !lifecycle.hasJob(queue, id)) return result(encode([]));
+  if (id === undefined || !lifecycle.hasJob(queue, id)) return encodeResult([]);
   const body = with_body ? (messages.find(queue)?.findBody(id) ?? retention.completed.get(queue, id)?.body) : undefined;
-  return result(encode(toPairs({ id, body: body ?? undefined })));
+  return encodeResult(toPairs({ id, body: body ?? undefined }));
 }
 
 function toQueuedJobRow(

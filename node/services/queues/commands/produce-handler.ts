@@ -4,7 +4,7 @@ import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import type { Decoded } from '../../../../protocol/schema/primitives/params.js';
 import { NEW_MESSAGE } from '../../../../protocol/schema/services/queues/queue-fields.js';
 import { PRIORITY } from '../../../../protocol/schema/services/queues/queue-model.js';
-import { type Instant, type Outcome, rejection, result } from '../../../engine/service.js';
+import { type Instant, type OutcomeOf, type Rejection, rejection, result } from '../../../engine/service.js';
 import type { MessageVolume } from '../../messages/counts.js';
 import { addVolumes, queueFullError, ZERO_VOLUME } from '../core/capacity.js';
 import { NO_OPTIONS } from '../core/job-feature.js';
@@ -34,7 +34,12 @@ export class ProduceHandler {
   }
 
   /** `group` is the message group of all new messages, or '' for none. */
-  produce(queue: string, { messages, every_ms }: FieldsOf<'queue.produce'>, at: Instant, group = ''): Outcome {
+  produce(
+    queue: string,
+    { messages, every_ms }: FieldsOf<'queue.produce'>,
+    at: Instant,
+    group = '',
+  ): OutcomeOf<'queue.produce'> {
     const newMessages = messages.map(NEW_MESSAGE.toFields);
     const { counts, settings } = this.#lifecycle;
     const { dedup_window_ms } = settings.get(queue);
@@ -63,7 +68,7 @@ export class ProduceHandler {
     return result(encodeProduceResults(results));
   }
 
-  validateMessage(queue: string, body: Buffer, priority: number): Outcome | undefined {
+  validateMessage(queue: string, body: Buffer, priority: number): Rejection | undefined {
     return priority > PRIORITY.highest ? INVALID_PRIORITY : this.#lifecycle.checkBody(queue, body);
   }
 
@@ -110,7 +115,7 @@ export function checkDedupCapacity(
   ids: readonly string[],
   every_ms: number,
   { time, hasTimestamp }: Instant,
-): Outcome | undefined {
+): Rejection | undefined {
   recurringDedupIds.removeExpired(time, ids.length);
   if (ids.length === 0) return undefined;
   if (!hasTimestamp || every_ms > 0) {

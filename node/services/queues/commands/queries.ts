@@ -6,17 +6,19 @@ import { RESTORING_PAUSE_MS } from '../../../../protocol/schema/services/queues/
 import {
   isFinalEvent,
   LEGACY_STATES,
+  type LegacyMessageState,
   MESSAGE_STATES,
   type MessageState,
 } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { toPositional } from '../../../../protocol/schema/services/queues/queue-settings.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
+import type { ResultRow } from '../../../engine/encoded.js';
 import { matchesGlob } from '../../../engine/glob.js';
 import { PermittedNames } from '../../../engine/listing-scope.js';
 import { isFencedRead, listInSteps } from '../../../engine/listing-steps.js';
 import { listAllOrReject, ResponsePage } from '../../../engine/paging.js';
 import { RULES_V4, RULES_V7, RULES_V10 } from '../../../engine/rules.js';
-import { type Instant, type Outcome, result } from '../../../engine/service.js';
+import { encodeResult, type Instant, type OutcomeOf } from '../../../engine/service.js';
 import { compareStrings } from '../../../engine/tables/table-keys.js';
 import type { WaitQueues } from '../../../engine/wait-queues.js';
 import type { MessageLocation } from '../../messages/backlog.js';
@@ -31,19 +33,39 @@ const RESPONSE_ROWS_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
 const QUEUES_PER_STEP = 10_000;
 export const ALL_STATES_MASK = MESSAGE_STATES.reduce((stateMask, state) => stateMask | STATE_MASKS[state], 0);
 
-/**
- * Returns rows of [id, state, body, deliveries, failures, ms until the state changes, reason, priority]. Unless
- * `allStates` is true, blocked messages are reported as `delayed`.
- */
-export function peekMessages(
+/** The states `S` that an operation distinguishes. */
+interface StateNaming<S extends MessageState> {
+  readonly masks: Readonly<Record<S, number>>;
+  nameAt(location: MessageLocation, bits: number): S;
+}
+
+export const ALL_STATE_NAMING: StateNaming<MessageState> = { masks: STATE_MASKS, nameAt: stateNameAt };
+/** Reports blocked messages as `delayed`. */
+export const LEGACY_STATE_NAMING: StateNaming<LegacyMessageState> = {
+  masks: LEGACY_STATE_MASKS,
+  nameAt: (_, bits) => legacyStateName(bits),
+};
+
+type PeekedRow<S> = readonly [
+  id: number,
+  state: S,
+  body: Buffer,
+  deliveries: number,
+  failures: number,
+  left_ms: number,
+  reason: string,
+  priority: number,
+];
+
+export function peekMessages<S extends MessageState>(
   lifecycle: MessageLifecycle,
   queue: string,
-  { state, priority: fromPriority, id, most: limit }: FieldsOf<'queue.peek'>,
-  allStates: boolean,
+  { state, priority: fromPriority, id, most: limit }: FieldsOf<'queue.peek'> & { readonly state: NoInfer<S> | '' },
+  naming: StateNaming<S>,
   now: Instant,
-): unknown[] {
-  const stateMask = state === '' ? ALL_STATES_MASK : (allStates ? STATE_MASKS : LEGACY_STATE_MASKS)[state];
-  const responsePage = new ResponsePage(Math.min(limit, RESPONSE_ROWS_MAX));
+): PeekedRow<S>[] {
+  const stateMask = state === '' ? ALL_STATES_MASK : naming.masks[state];
+  const responsePage = new ResponsePage<PeekedRow<S>>(Math.min(limit, RESPONSE_ROWS_MAX));
   let bytes = 0;
   for (const [location, priority] of lifecycle.messages.find(queue)?.messagesAfter(fromPriority, id, stateMask) ?? []) {
     const { page } = location;
@@ -51,7 +73,7 @@ export function peekMessages(
     if (responsePage.isFull || (responsePage.rows.length > 0 && bytes > RESPONSE_BYTES_MAX)) break;
     const body = location.backlog.bodyOf(page, location.slot);
     const { bits, due } = page.recordAt(location.slot);
-    const stateName = allStates ? stateNameAt(location) : legacyStateName(bits);
+    const stateName = naming.nameAt(location, bits);
     const left_ms = timeUntilStateChange(stateName, due, now);
     const reason = lifecycle.deadLetterReasons.reasonOf(queue, location.id);
     const deliveries = lifecycle.deliveryNumbers.lastNumber(queue, location.id, bits);
@@ -111,12 +133,12 @@ export function getJobResult(
   queue: string,
   { id, waiting }: FieldsOf<'queue.result'>,
   now: Instant,
-): Outcome {
+): OutcomeOf<'queue.result'> {
   const status = getJobStatus(lifecycle, queue, id, now);
   const [hasEnded] = status;
-  if (lifecycle.retention.isEnabled(queue) || lifecycle.retention.willRetain(queue, id)) return result(encode(status));
+  if (lifecycle.retention.isEnabled(queue) || lifecycle.retention.willRetain(queue, id)) return encodeResult(status);
   if (!waiting || !hasEnded) return rejectNotRetained(queue);
-  return result(encode([true, lifecycle.events.lastStoredEventOf(queue, id, now.date)]));
+  return encodeResult([true, lifecycle.events.lastStoredEventOf(queue, id, now.date)]);
 }
 
 export interface QueueView {
@@ -191,7 +213,7 @@ export function listQueues(
   { glob, after, most: limit }: FieldsOf<'queue.list'>,
   now: Instant,
   scope = PermittedNames.ALL,
-): Outcome {
+): OutcomeOf<'queue.list'> {
   const sources = [waiters.names(), ...storedQueueNames(lifecycle, schedules, now.rulesVersion >= RULES_V4)];
   // The names are copied, because a queue can move from one source to another between two steps.
   const candidates: string[] = [];
@@ -203,20 +225,21 @@ export function listQueues(
       (name) => scope.has(name) && (glob === '' || matchesGlob(name, glob)),
     );
     if (candidates.length > 0) return undefined;
-    const page = new ResponsePage(Math.min(limit, RESPONSE_ROWS_MAX));
-    for (const name of matching)
-      if (
-        page.isFull ||
-        !page.add([
-          name,
-          ...queueStatsRow(lifecycle, waiters, name, at),
-          ...blockedCountField(lifecycle, name, at),
-          ...rateLimitsField(lifecycle, name, at),
-        ])
-      )
-        break;
-    return result(encode(page.rows));
+    const page = new ResponsePage<ResultRow<'queue.list'>>(Math.min(limit, RESPONSE_ROWS_MAX));
+    for (const name of matching) if (page.isFull || !page.add(toListedRow(lifecycle, waiters, name, at))) break;
+    return encodeResult(page.rows);
   });
+}
+
+function toListedRow(
+  lifecycle: MessageLifecycle,
+  waiters: WaitQueues,
+  name: string,
+  now: Instant,
+): ResultRow<'queue.list'> {
+  const row = [name, ...queueStatsRow(lifecycle, waiters, name, now)] as const;
+  const blocked = blockedCountField(lifecycle, name, now);
+  return blocked.length === 0 ? row : [...row, ...blocked, ...rateLimitsField(lifecycle, name, now)];
 }
 
 /** Returns the lowest matching names in order, enough for one page. Sorting all names would block the event loop. */
@@ -237,16 +260,21 @@ function findFirstNames(sources: readonly Iterable<string>[], isMatch: (name: st
 }
 
 /** Returns all requested stack traces or an error, because clients match them to IDs by position. */
-export function getStackTraces(lifecycle: MessageLifecycle, queue: string, { ids }: FieldsOf<'queue.stacks'>): Outcome {
+export function getStackTraces(
+  lifecycle: MessageLifecycle,
+  queue: string,
+  { ids }: FieldsOf<'queue.stacks'>,
+): OutcomeOf<'queue.stacks'> {
   const traces = ids.map((id) => lifecycle.deadLetterReasons.stackOf(queue, id));
   return listAllOrReject(traces, ids.length, 'request fewer stack traces at a time');
 }
 
 /** Returns [ready, delayed, taken, dead, age of the oldest ready message, workers, settings]. */
-export function queueStatsRow(lifecycle: MessageLifecycle, waiters: WaitQueues, name: string, now: Instant): unknown[] {
-  const counts = LEGACY_STATES.map((state) => lifecycle.countInStates(name, LEGACY_STATE_MASKS[state]));
+export function queueStatsRow(lifecycle: MessageLifecycle, waiters: WaitQueues, name: string, now: Instant) {
+  const count = (state: LegacyMessageState) => lifecycle.countInStates(name, LEGACY_STATE_MASKS[state]);
+  const counts = [count('ready'), count('delayed'), count('taken'), count('dead')] as const;
   const { oldest_ms, workers } = queueActivityOf(lifecycle, waiters, name, now);
-  return [...counts, oldest_ms, workers, toPositional(lifecycle.settings.get(name))];
+  return [...counts, oldest_ms, workers, toPositional(lifecycle.settings.get(name))] as const;
 }
 
 export function queueActivityOf(lifecycle: MessageLifecycle, waiters: WaitQueues, name: string, now: Instant) {
@@ -257,7 +285,7 @@ export function queueActivityOf(lifecycle: MessageLifecycle, waiters: WaitQueues
 }
 
 /** The blocked count of `queue.list` and `queue.find`. Omitted before `RULES_V4`, as responses can be replicated. */
-export function blockedCountField(lifecycle: MessageLifecycle, name: string, { rulesVersion }: Instant): number[] {
+export function blockedCountField(lifecycle: MessageLifecycle, name: string, { rulesVersion }: Instant): [] | [number] {
   return rulesVersion >= RULES_V4 ? [lifecycle.countInStates(name, STATE_MASKS.blocked)] : [];
 }
 
@@ -266,12 +294,12 @@ function rateLimitsField(
   { settings, rates, queueThrottles, restores }: MessageLifecycle,
   name: string,
   now: Instant,
-): number[][] {
+): [] | [[number, number, number, number, number]] {
   const { rate_period_ms, group_rate, group_rate_period_ms } = settings.get(name);
   const rate = rates.rateOf(name);
   const paused_ms = restores.isRestoring(name)
     ? RESTORING_PAUSE_MS
     : queueThrottles.remaining(name, now.date).paused_ms;
-  if (now.rulesVersion < RULES_V4 || rate + group_rate + paused_ms === 0) return [];
+  if (rate + group_rate + paused_ms === 0) return [];
   return [[rate, rate_period_ms, group_rate, group_rate_period_ms, paused_ms]];
 }

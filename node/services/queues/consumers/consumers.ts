@@ -4,6 +4,7 @@ import { u53 } from '../../../../protocol/encoding/fields.js';
 import { LOCK_MARGIN_MS } from '../../../../protocol/schema/services/queues/bullmq.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import { DeferredWaiters } from '../../../engine/deferred-waiters.js';
+import { encodeTyped } from '../../../engine/encoded.js';
 import { hasBudget, TIMERS_PER_ENTRY_MAX, withinBudget } from '../../../engine/entry-budget.js';
 import { type DeliveryTuple, NULL_VALUE, writeDeliveries, writeMessage } from '../../../engine/fast-codec.js';
 import { RESPONSE_FORGOTTEN } from '../../../engine/lanes.js';
@@ -13,9 +14,10 @@ import {
   type Command,
   type CommandId,
   type Effects,
-  type Outcome,
+  type OutcomeOf,
   PENDING,
   type Position,
+  type Rejection,
   type Reservations,
   rejection,
   result,
@@ -57,13 +59,25 @@ import { NotifiedWorkers } from './notified-workers.js';
 import { repairPriorities } from './priority-repair.js';
 import { fireTimer } from './settlement.js';
 
+type ConsumeOperation = 'queue.dequeue' | 'queue.take' | 'queue.consume' | 'queue.work';
+type Modes = typeof CONSUME_MODES;
+
+/** The outcome of a request in the mode `M`. The mode is stored with a waiter, so the code chooses at run time. */
+type ConsumeOutcome<M extends number = Modes[keyof Modes]> = OutcomeOf<
+  M extends Modes['dequeue' | 'take']
+    ? 'queue.take'
+    : M extends Modes['takeAll' | 'consume']
+      ? 'queue.consume'
+      : 'queue.work'
+>;
+
 const { limits: declaredLimits } = QUEUE_SERVICE;
-export const SINGLE_MESSAGE_REQUESTS: Record<'dequeue' | 'take', ConsumeRequest> = {
+export const SINGLE_MESSAGE_REQUESTS = {
   dequeue: { mode: CONSUME_MODES.dequeue, messages_max: 1, visibility_ms: 0 },
   take: { mode: CONSUME_MODES.take, messages_max: 1, visibility_ms: 0 },
-};
+} satisfies Record<string, ConsumeRequest>;
 
-export const ENCODED_NO_MESSAGES = writeDeliveries([]);
+export const ENCODED_NO_MESSAGES = encodeTyped([]);
 
 /** Maximum number of waiters that are examined to find a recipient while messages are quarantined. */
 const SCANNED_WAITERS_MAX = 1000;
@@ -203,7 +217,7 @@ export class Consumers implements JobFeature, Reservations {
       if (waiter === undefined) break;
       const request = this.#requestOf(waiter);
       this.#unconfirmed.delete(waiter.session, waiter.lane);
-      effects.settle(waiter.session, waiter.lane, emptyResponse(request));
+      effects.settle<ConsumeOperation>(waiter.session, waiter.lane, emptyResponse(request));
     }
   }
 
@@ -220,7 +234,7 @@ export class Consumers implements JobFeature, Reservations {
     return this.#messages.nextTimerTime(TIMER_CLOCKS.wall);
   }
 
-  reservedResult(session: number, lane: number): Outcome | undefined {
+  reservedResult(session: number, lane: number): ConsumeOutcome | undefined {
     const pending = this.#unconfirmed.get(session, lane);
     if (pending === undefined || (pending.messages.length === 0 && pending.didCommandWait)) return undefined;
     const { queue, request, messages } = pending;
@@ -271,15 +285,15 @@ export class Consumers implements JobFeature, Reservations {
   }
 
   /** Applies the limit on messages per command and the queue's default visibility timeout, and runs the request. */
-  consume(
+  consume<M extends number>(
     queue: string,
-    requested: ConsumeRequest,
+    requested: ConsumeRequest<M>,
     wait_ms: number,
     command: Command,
     at: Position,
     effects: Effects,
     canYield = false,
-  ): Outcome {
+  ): ConsumeOutcome<M> {
     const request = {
       mode: requested.mode,
       messages_max: Math.min(requested.messages_max, declaredLimits.messages_per_command_max.value),
@@ -309,7 +323,7 @@ export class Consumers implements JobFeature, Reservations {
     command: Command,
     at: Position,
     effects: Effects,
-  ): Outcome {
+  ): OutcomeOf<'queue.work'> {
     const share = Math.max(1, this.#readyCountOf(queue) - this.#notified.countOf(queue) + 1);
     const fetch = { ...request, mode: CONSUME_MODES.work, messages_max: Math.min(request.messages_max, share) };
     const outcome = this.consume(queue, fetch, 0, command, at, effects);
@@ -321,6 +335,15 @@ export class Consumers implements JobFeature, Reservations {
    * Delivers messages to the command. If none is available, it waits for up to `wait_ms`, or responds if that is 0.
    * With `canYield`, it also waits if it would overtake other waiters for jobs that notified workers will fetch.
    */
+  deliverOrWait<M extends number>(
+    queue: string,
+    command: Command,
+    request: ConsumeRequest<M>,
+    wait_ms: number,
+    at: Position,
+    effects: Effects,
+    canYield?: boolean,
+  ): ConsumeOutcome<M>;
   deliverOrWait(
     queue: string,
     command: Command,
@@ -329,7 +352,7 @@ export class Consumers implements JobFeature, Reservations {
     at: Position,
     effects: Effects,
     canYield = false,
-  ): Outcome {
+  ): ConsumeOutcome {
     const waiterCount = this.#waiters.lengthOf(queue);
     const isUnneeded = canYield && waiterCount > 0 && this.#areEnoughNotified(queue);
     const choice =
@@ -384,7 +407,7 @@ export class Consumers implements JobFeature, Reservations {
     choice: DeliveryChoice,
     didCommandWait: boolean,
     at: Position,
-  ): Outcome | undefined {
+  ): ConsumeOutcome | undefined {
     const queue = this.#messages.find(name);
     repairPriorities(this.#lifecycle, queue, at);
     const { partitions, chunks } = this.#lifecycle;
@@ -481,7 +504,7 @@ export class Consumers implements JobFeature, Reservations {
       if (next === undefined) return;
       const [waiter, choice] = next;
       const outcome = this.#deliverMessages(queue, waiter, this.#requestOf(waiter), choice, true, at);
-      if (outcome !== undefined) effects.settle(waiter.session, waiter.lane, outcome);
+      if (outcome !== undefined) effects.settle<ConsumeOperation>(waiter.session, waiter.lane, outcome);
     }
   }
 
@@ -561,7 +584,7 @@ function quarantineSessionOf(session: number, { mode }: ConsumeRequest): number 
 }
 
 /** A worker of a released client reports this code and retries, so it continues once another worker has taken the job. */
-function rejectChunkedJob(queue: string, id: number, cause: 'outdated' | 'unacknowledged'): Outcome {
+function rejectChunkedJob(queue: string, id: number, cause: 'outdated' | 'unacknowledged'): Rejection {
   const [subject, remedy] =
     cause === 'outdated'
       ? ['this client', 'upgrade the client to Concord 0.8.0 or later']
@@ -573,12 +596,12 @@ function rejectChunkedJob(queue: string, id: number, cause: 'outdated' | 'unackn
   );
 }
 
-function emptyResponse(request: ConsumeRequest): Outcome {
+function emptyResponse(request: ConsumeRequest): ConsumeOutcome {
   return result(request.mode === CONSUME_MODES.takeAll || needsAck(request) ? ENCODED_NO_MESSAGES : NULL_VALUE);
 }
 
 /** Builds a response whose messages belong to the session only once it confirms the command. */
-function deliveryResponse({ mode }: ConsumeRequest, deliveries: readonly DeliveryTuple[]): Outcome {
+function deliveryResponse({ mode }: ConsumeRequest, deliveries: readonly DeliveryTuple[]): ConsumeOutcome {
   const [first] = deliveries;
   if (mode !== CONSUME_MODES.take || first === undefined)
     return { form: 'result', bytes: writeDeliveries(deliveries), isReserved: true };

@@ -5,7 +5,7 @@ import { LOCK_MARGIN_MS } from '../../../../protocol/schema/services/queues/bull
 import { WORK_ACK } from '../../../../protocol/schema/services/queues/queue-delivery.js';
 import { ACK_STATUS } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { RULES_V4, RULES_V5 } from '../../../engine/rules.js';
-import { type Instant, type Outcome, rejection } from '../../../engine/service.js';
+import { type Instant, type Rejection, rejection } from '../../../engine/service.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import type { StateRecord } from '../../messages/message-page.js';
 import type { MessageQueue } from '../../messages/message-queue.js';
@@ -57,7 +57,7 @@ export function checkReceipt(lifecycle: MessageLifecycle, queue: string, id: num
 }
 
 /** Returns an error if one of the results cannot be stored. */
-export function checkResults(lifecycle: MessageLifecycle, jobs: readonly FinishedJob[]): Outcome | undefined {
+export function checkResults(lifecycle: MessageLifecycle, jobs: readonly FinishedJob[]): Rejection | undefined {
   for (const { queue, result } of jobs) {
     const missing = lifecycle.chunks.check(queue, result);
     if (missing !== undefined) return missing;
@@ -71,7 +71,7 @@ export function completeJobs(
   queue: string,
   acks: readonly (readonly [id: number, delivery: number, jobResult: Buffer | null])[],
   at: Instant,
-): Outcome | undefined {
+): Rejection | undefined {
   for (const [id, delivery] of acks)
     if (checkReceipt(lifecycle, queue, id, delivery).code !== ACK_STATUS.done)
       return rejection('STALE_RECEIPT', `stale receipt: delivery ${delivery} of message ${id} is not in flight`, {

@@ -1,7 +1,7 @@
 /** Checks the capacity limits of a shard's queues. Each check returns an error response, or undefined if it passes. */
 
 import { RULES_V6 } from '../../../engine/rules.js';
-import { type Instant, type Outcome, rejection } from '../../../engine/service.js';
+import { type Instant, type Rejection, rejection } from '../../../engine/service.js';
 import type { WaitQueues } from '../../../engine/wait-queues.js';
 import type { MessageVolume } from '../../messages/counts.js';
 import type { MessageStore } from '../../messages/message-store.js';
@@ -35,7 +35,7 @@ type ChunkedBodies = Readonly<Record<'unfinished' | 'leased' | 'dead', number>>;
 interface CapacityHost {
   readonly chunks: { readonly usage: { readonly total: ChunkedBodies; of(queue: string): ChunkedBodies } };
   readonly settings: { capacityOf(queue: string): MessageVolume };
-  readonly restores: { refuse(queue: string): Outcome | undefined };
+  readonly restores: { refuse(queue: string): Rejection | undefined };
   readonly jobTables: { readonly bytes_max: number; isOverdrawnBy(queue: string): boolean };
 }
 
@@ -59,7 +59,7 @@ export class QueueCapacity {
     messages.onEmptinessChanged = update;
   }
 
-  checkBodySize({ length }: Buffer): Outcome | undefined {
+  checkBodySize({ length }: Buffer): Rejection | undefined {
     const { body_bytes_max } = this.#limits;
     return length > body_bytes_max
       ? rejection('TOO_BIG', `the message body is too large: ${length} bytes (maximum: ${body_bytes_max})`)
@@ -83,7 +83,7 @@ export class QueueCapacity {
     volumes: ReadonlyMap<string, MessageVolume>,
     at: Instant,
     admission: Admission = 'add',
-  ): Outcome | undefined {
+  ): Rejection | undefined {
     let pending = ZERO_VOLUME;
     let newQueues = 0;
     for (const [queue, volume] of volumes) {
@@ -103,7 +103,7 @@ export class QueueCapacity {
     admission: Admission = 'add',
     pending = ZERO_VOLUME,
     newQueues = 0,
-  ): Outcome | undefined {
+  ): Rejection | undefined {
     const full =
       at.rulesVersion >= RULES_V6
         ? this.#checkVolume(queue, volume, pending, admission)
@@ -116,7 +116,7 @@ export class QueueCapacity {
     volume: MessageVolume,
     pending: MessageVolume,
     admission: Admission,
-  ): Outcome | undefined {
+  ): Rejection | undefined {
     const { settings, jobTables, restores } = this.#host();
     const restoring = restores.refuse(queue);
     if (restoring !== undefined) return restoring;
@@ -136,12 +136,12 @@ export class QueueCapacity {
   }
 
   /** Ignores the queue's own limit, which can have been lowered after the queue accepted the job. */
-  checkRestore(queue: string, bytes: number, isDead: boolean): Outcome | undefined {
+  checkRestore(queue: string, bytes: number, isDead: boolean): Rejection | undefined {
     const full = this.#checkShard(queue, { messages: 1, bytes }, isDead ? 'handover' : 'add');
     return full ?? (this.#queueExists(queue) ? undefined : this.checkNewQueue());
   }
 
-  #checkShard(queue: string, volume: MessageVolume, admission: Admission): Outcome | undefined {
+  #checkShard(queue: string, volume: MessageVolume, admission: Admission): Rejection | undefined {
     const excess = findExcess(this.shardContents, volume, shardCapacityOf(this.#limits), admission);
     return excess && queueFullError(queue, `the shard of queue ${queue} is full ${excess.explanation}`);
   }
@@ -152,7 +152,7 @@ export class QueueCapacity {
     volume: MessageVolume,
     pending: MessageVolume,
     { hasTimestamp }: Instant,
-  ): Outcome | undefined {
+  ): Rejection | undefined {
     const { messages_max, bytes_max, full_queues_max } = this.#limits;
     const messageQueue = this.#messages.find(queue);
     const dead = (hasTimestamp && messageQueue?.deadLetters) || ZERO_VOLUME;
@@ -205,7 +205,7 @@ export class QueueCapacity {
   }
 
   /** Checks the limit on the number of queues. `newQueues` counts other queues that the same command creates. */
-  checkNewQueue(newQueues = 0): Outcome | undefined {
+  checkNewQueue(newQueues = 0): Rejection | undefined {
     const { queues_max } = this.#limits;
     if (this.queueCount + newQueues < queues_max) return undefined;
     return rejection('QUEUE_LIMIT', `queue limit reached (${queues_max} per shard)`);
@@ -249,13 +249,13 @@ function findExcessIn(
   };
 }
 
-export function jobDataFullError(queue: string, bytes_max: number): Outcome {
+export function jobDataFullError(queue: string, bytes_max: number): Rejection {
   return queueFullError(
     queue,
     `the shard of queue ${queue} has reached its limit of per-job data (${bytes_max} bytes): process or purge jobs first`,
   );
 }
 
-export function queueFullError(queue: string, message: string): Outcome {
+export function queueFullError(queue: string, message: string): Rejection {
   return rejection('QUEUE_FULL', message, { queue });
 }

@@ -2,7 +2,7 @@
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { isLargeResult } from '../../../../protocol/schema/job-results.js';
 import type { JobOptionValues } from '../../../../protocol/schema/services/queues/job-options.js';
-import type { Effects, Instant, Outcome, Position } from '../../../engine/service.js';
+import type { Effects, Instant, Position, Rejection } from '../../../engine/service.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import type { JobTables } from './job-table.js';
 
@@ -53,9 +53,9 @@ export type ServeWaiters = (queue: string) => void;
  */
 export interface JobFeature {
   /** Checks the jobs of one command with named options, before anything changes. */
-  check?(jobs: readonly NewJob[], at: Instant): Outcome | undefined;
+  check?(jobs: readonly NewJob[], at: Instant): Rejection | undefined;
   /** Checks the results of the jobs that one command acknowledges, before anything changes. */
-  checkResults?(jobs: readonly FinishedJob[]): Outcome | undefined;
+  checkResults?(jobs: readonly FinishedJob[]): Rejection | undefined;
   /** The bytes that `onAdded` will store in job tables for this job (see `jobRowBytes`). */
   rowBytesOf?(job: NewJob): number;
   /** Called for every new job that can have options. `earlierJobs` are the jobs that the same command has added before. */
@@ -124,7 +124,7 @@ export class JobFeatures {
     this.#dateDeadlines = this.#with.dateDeadline.map((feature) => feature.dateDeadline.bind(feature));
   }
 
-  check(jobs: readonly NewJob[], at: Instant): Outcome | undefined {
+  check(jobs: readonly NewJob[], at: Instant): Rejection | undefined {
     for (const feature of this.#with.check) {
       const invalid = feature.check(jobs, at);
       if (invalid !== undefined) return invalid;
@@ -132,7 +132,7 @@ export class JobFeatures {
     return undefined;
   }
 
-  checkResults(jobs: readonly FinishedJob[]): Outcome | undefined {
+  checkResults(jobs: readonly FinishedJob[]): Rejection | undefined {
     for (const feature of this.#with.checkResults) {
       const refusal = feature.checkResults(jobs);
       if (refusal !== undefined) return refusal;

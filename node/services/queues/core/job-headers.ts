@@ -3,7 +3,7 @@ import { decode, encode } from '../../../../protocol/encoding/codec.js';
 import { bytes } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import { findHeaderProblem } from '../../../../protocol/schema/services/queues/job-headers.js';
-import { type Outcome, rejection } from '../../../engine/service.js';
+import { type Rejection, rejection } from '../../../engine/service.js';
 import type { AddOptions, JobFeature, JobProperty, NewJob } from './job-feature.js';
 import { type JobTable, type JobTables, jobRowBytes } from './job-table.js';
 
@@ -25,7 +25,7 @@ export class JobHeaders implements JobFeature {
     );
   }
 
-  check(jobs: readonly NewJob[]): Outcome | undefined {
+  check(jobs: readonly NewJob[]): Rejection | undefined {
     for (const { options } of jobs) {
       const problem = options.headers && findHeaderProblem(options.headers);
       if (problem !== undefined) return rejection('INVALID', problem);

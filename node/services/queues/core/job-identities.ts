@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import { text } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import { JOB_KEY_BYTES_MAX } from '../../../../protocol/schema/services/queues/queue-model.js';
-import { type Outcome, rejection } from '../../../engine/service.js';
+import { type Rejection, rejection } from '../../../engine/service.js';
 import { maintainIndex } from '../../../engine/tables/indexes.js';
 import type { PagedIndex } from '../../../engine/tables/paged-table.js';
 import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
@@ -56,7 +56,7 @@ export class JobIdentities implements JobFeature {
     return key && this.#table.hasRowsOf(queue) ? this.#idByKey.get([queue, toIndexedKey(key)]) : undefined;
   }
 
-  check(jobs: readonly NewJob[]): Outcome | undefined {
+  check(jobs: readonly NewJob[]): Rejection | undefined {
     for (const { options } of jobs) {
       const length = options.key === undefined ? 0 : Buffer.byteLength(options.key);
       if (length > JOB_KEY_BYTES_MAX)

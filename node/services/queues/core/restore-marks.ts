@@ -1,7 +1,7 @@
 /** Marks the queues that `concord restore` is filling. Such a queue delivers nothing and runs no timers. */
 import { oneOf, orNull, text, tuple, u53 } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
-import { type Outcome, rejection } from '../../../engine/service.js';
+import { type Rejection, rejection } from '../../../engine/service.js';
 import { recordRow } from '../../../engine/tables/stored-table.js';
 import type { Table } from '../../../engine/tables/table.js';
 import { stringKey } from '../../../engine/tables/table-keys.js';
@@ -45,7 +45,7 @@ export class RestoreMarks {
   }
 
   /** Returns the error for any other change of a queue that is being restored. */
-  refuse(queue: string): Outcome | undefined {
+  refuse(queue: string): Rejection | undefined {
     if (!this.isRestoring(queue)) return undefined;
     return rejection(
       'WRONG_STATE',

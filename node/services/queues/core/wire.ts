@@ -8,6 +8,7 @@ import { LIMITS } from '../../../../protocol/limits.js';
 import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { JOB_OPTION_LIST, type JobOptionEntry } from '../../../../protocol/schema/services/queues/job-options.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
+import type { Encoded } from '../../../engine/encoded.js';
 
 const { body_bytes_max, name_length_max } = LIMITS;
 const { value: messages_max } = QUEUE_SERVICE.limits.messages_per_command_max;
@@ -84,22 +85,24 @@ export function decodeAck(body: Buffer): FieldsOf<'queue.ack'> | undefined {
   }));
 }
 
-export function encodeProduceResults(list: readonly (readonly [id: number, duplicate: boolean])[]): Buffer {
+export function encodeProduceResults(
+  list: readonly (readonly [id: number, duplicate: boolean])[],
+): Encoded<typeof list> {
   const out = new MsgpackWriter(scratch).array(list.length);
   for (const [id, duplicate] of list) out.array(2).uint(id).flag(duplicate);
-  return out.copy();
+  return out.copy() as Encoded<typeof list>;
 }
 
-export function encodeMessageIds(ids: readonly number[]): Buffer {
+export function encodeMessageIds(ids: readonly number[]): Encoded<typeof ids> {
   const out = new MsgpackWriter(scratch).array(ids.length);
   for (const id of ids) out.uint(id);
-  return out.copy();
+  return out.copy() as Encoded<typeof ids>;
 }
 
-export function encodeAckResults(list: readonly (readonly [code: number, delivery: number])[]): Buffer {
+export function encodeAckResults(list: readonly (readonly [code: number, delivery: number])[]): Encoded<typeof list> {
   const out = new MsgpackWriter(scratch).array(list.length);
   for (const [code, delivery] of list) out.array(2).uint(code).uint(delivery);
-  return out.copy();
+  return out.copy() as Encoded<typeof list>;
 }
 
 function readTuples<T>(fieldCount: number, readTuple: () => T): T[] {

@@ -1,5 +1,5 @@
 /** Finds the jobs of a command that add nothing because their key, or that of their flow's root, is taken. */
-import { type Outcome, rejection } from '../../../engine/service.js';
+import { type Rejection, rejection } from '../../../engine/service.js';
 import type { NewJob } from '../core/job-feature.js';
 import type { JobIdentities } from '../core/job-identities.js';
 import type { AckedJobs } from './unique-growth.js';
@@ -9,7 +9,7 @@ export function selectNewJobs(
   identities: JobIdentities,
   jobs: readonly NewJob[],
   acked: AckedJobs | undefined,
-): readonly NewJob[] | Outcome {
+): readonly NewJob[] | Rejection {
   if (jobs.every(({ options }) => options.key === undefined)) return jobs;
   // An ack can free any key through retention, after this check has decided which flows are added.
   if (acked !== undefined && jobs.some(({ options }) => options.parent !== undefined))

@@ -10,7 +10,7 @@ import { flag, text, u53 } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import type { JobOptionValues } from '../../../../protocol/schema/services/queues/job-options.js';
 import { RULES_V5 } from '../../../engine/rules.js';
-import { type Instant, type Outcome, rejection } from '../../../engine/service.js';
+import { type Instant, type Rejection, rejection } from '../../../engine/service.js';
 import type { PagedIndex } from '../../../engine/tables/paged-table.js';
 import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
 import { numberRow, recordRow } from '../../../engine/tables/stored-table.js';
@@ -99,7 +99,7 @@ export class UniqueJobs implements JobFeature {
     });
   }
 
-  check(jobs: readonly NewJob[]): Outcome | undefined {
+  check(jobs: readonly NewJob[]): Rejection | undefined {
     for (const { options } of jobs) {
       const problem = describeOptionConflict(options);
       if (problem !== undefined) return rejection('INVALID', problem);

@@ -40,8 +40,8 @@ export function isPrefetch(mode: number): boolean {
   return mode === CONSUME_MODES.prefetch || mode === CONSUME_MODES.sessionless;
 }
 
-export interface ConsumeRequest {
-  readonly mode: number;
+export interface ConsumeRequest<M extends number = number> {
+  readonly mode: M;
   readonly messages_max: number;
   readonly visibility_ms: number;
 }

@@ -1,6 +1,5 @@
 /** Serves `queue.why`. It only collects facts, from which `protocol/schema/diagnosis.ts` derives the causes. */
 import { decodePlainBody } from '../../../../protocol/encoding/body-value.js';
-import { encode } from '../../../../protocol/encoding/codec.js';
 import type { ResultOf } from '../../../../protocol/schema/operations.js';
 import { fromPairs, toPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import {
@@ -8,7 +7,7 @@ import {
   type QueueFacts,
 } from '../../../../protocol/schema/services/queues/queue-diagnosis.js';
 import { RULES_V6 } from '../../../engine/rules.js';
-import { type GroupService, type Handlers, type Instant, result } from '../../../engine/service.js';
+import { encodeResult, type GroupService, type Handlers, type Instant } from '../../../engine/service.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import { failuresOf, STATES } from '../../messages/state-bits.js';
 import { withQueueName } from '../commands/commands.js';
@@ -32,7 +31,7 @@ export class QueueDiagnosisService implements GroupService<typeof QUEUE_DIAGNOSI
           facts,
           facts.id === undefined ? this.#usageFacts(queue) : this.#readBullMQFacts(queue, facts.id, now),
         );
-      return result(encode(toPairs<ResultOf<'queue.why'>[number]>(facts)));
+      return encodeResult(toPairs<ResultOf<'queue.why'>[number]>(facts));
     }),
   };
   readonly #readBullMQFacts: BullMQFactReader;

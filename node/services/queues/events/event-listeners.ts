@@ -5,7 +5,7 @@
 import { u32, u53 } from '../../../../protocol/encoding/fields.js';
 import { hasBudget } from '../../../engine/entry-budget.js';
 import { RULES_V4 } from '../../../engine/rules.js';
-import { type Effects, type Outcome, type Position, TOO_MANY_UNCONFIRMED } from '../../../engine/service.js';
+import { type Effects, type OutcomeOf, type Position, TOO_MANY_UNCONFIRMED } from '../../../engine/service.js';
 import { recordRow } from '../../../engine/tables/stored-table.js';
 import { createIndex, type SortedIndex } from '../../../engine/tables/table.js';
 import { compareStrings } from '../../../engine/tables/table-keys.js';
@@ -24,7 +24,7 @@ export interface JobEventListener extends Waiter {
 
 export interface JobEventSource {
   lastEventNumber(queue: string): number;
-  readPage(queue: string, after: number, limit: number, at: Position): Outcome;
+  readPage(queue: string, after: number, limit: number, at: Position): OutcomeOf<'queue.listen'>;
 }
 
 const LISTENER_ROW: WaiterCodec<JobEventListener> = {
@@ -75,7 +75,7 @@ export class EventListeners {
       for (const listener of this.#waiters.waitersFor(queue)) {
         if (listener.after === last || batch.isFull || effects.isWaitSuspended(listener)) break;
         this.#waiters.remove(listener);
-        effects.settle(
+        effects.settle<'queue.listen'>(
           listener.session,
           listener.lane,
           batch.buildResponse(listener, effects.hasCapacity(listener.session)),
@@ -95,7 +95,7 @@ export class EventListeners {
       const { name, session, lane, after } = listener;
       const hasCapacity =
         at.rulesVersion < RULES_V4 || after === this.#source.lastEventNumber(name) || effects.hasCapacity(session);
-      effects.settle(session, lane, batch.buildResponse(listener, hasCapacity));
+      effects.settle<'queue.listen'>(session, lane, batch.buildResponse(listener, hasCapacity));
       this.#updateUnread(name);
     }
   }
@@ -130,7 +130,7 @@ export class EventListeners {
 class ResponseBatch {
   readonly #source: JobEventSource;
   readonly #at: Position;
-  readonly #responseByQuery = new Map<string, Outcome>();
+  readonly #responseByQuery = new Map<string, OutcomeOf<'queue.listen'>>();
   #listenerCount = 0;
   #bytes = 0;
 
@@ -148,7 +148,7 @@ class ResponseBatch {
     );
   }
 
-  buildResponse({ name, after, limit }: JobEventListener, hasCapacity: boolean): Outcome {
+  buildResponse({ name, after, limit }: JobEventListener, hasCapacity: boolean): OutcomeOf<'queue.listen'> {
     this.#listenerCount++;
     if (!hasCapacity) return TOO_MANY_UNCONFIRMED;
     const key = `${after} ${Math.min(limit, this.#source.lastEventNumber(name) - after)} ${name}`;

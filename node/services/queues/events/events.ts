@@ -1,6 +1,5 @@
 /** Records job events for clients that query or listen to them. Only queues with a `keep_ms` have events. */
 
-import { encode } from '../../../../protocol/encoding/codec.js';
 import { u53 } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import { encodeIdBitmap, hasIdBitmap } from '../../../../protocol/schema/job-ids.js';
@@ -10,22 +9,26 @@ import {
   type JobEventKind,
   LEGACY_EVENTS,
   STATUS_EVENTS,
+  type StatusEventKind,
 } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import { ChangeFeed } from '../../../engine/change-feed.js';
+import type { Encoded } from '../../../engine/encoded.js';
 import { hasBudget } from '../../../engine/entry-budget.js';
 import { fillPage } from '../../../engine/paging.js';
 import { RULES_V4, RULES_V5, RULES_V10 } from '../../../engine/rules.js';
 import {
   type Command,
   type Effects,
+  encodeResult,
   type GroupResourceUsage,
   type Instant,
-  type Outcome,
+  type OutcomeOf,
   PENDING,
   type Position,
+  type Rejection,
+  type Result,
   rejection,
-  result,
   TOO_MANY_PENDING,
 } from '../../../engine/service.js';
 import { indexBy } from '../../../engine/tables/indexes.js';
@@ -66,9 +69,9 @@ const EVENT_ROW_BYTES = 120;
 const WAKE_UP_KIND = 255;
 const COMPLETED_KIND = JOB_EVENTS.indexOf('completed');
 
-export type LastJobEvent = readonly [event: JobEventKind, ago_ms: number, value: Buffer | null];
+export type LastJobEvent = readonly [event: StatusEventKind, ago_ms: number, value: Buffer | null];
 
-type EventRow = readonly [id: number, event: JobEventKind | undefined, ago_ms: number, value: Buffer | null];
+type EventRow<K = JobEventKind | undefined> = readonly [id: number, event: K, ago_ms: number, value: Buffer | null];
 
 /** The numbers of a queue's first and last job events. `first` > `last` if it has none. */
 interface EventRange {
@@ -361,18 +364,18 @@ export class JobEvents implements JobFeature {
   }
 
   /** Serves `queue.events`: returns the job events after number `after`, or only the last number if that is null. */
-  readAfter(queue: string, after: number | null, now: Instant): Outcome {
+  readAfter(queue: string, after: number | null, now: Instant): OutcomeOf<'queue.events'> {
     const last = this.eventRangeOf(queue).lastEventNumber;
     return (
       this.checkCursor(queue, after ?? last) ??
       (after !== null && after < last
         ? this.#readPage(queue, after, PAGE_EVENTS_MAX, STATUS_EVENTS, now)
-        : result(encode([last, 0, []])))
+        : encodeResult([last, 0, []]))
     );
   }
 
   /** Returns an error response if no events can follow the event number `after`. */
-  checkCursor(queue: string, after: number): Outcome | undefined {
+  checkCursor(queue: string, after: number): Rejection | undefined {
     const last = this.eventRangeOf(queue).lastEventNumber;
     // Event numbers never decrease, so the cursor is from another cluster. Lowering it would hide the lost events.
     if (after > last)
@@ -388,10 +391,10 @@ export class JobEvents implements JobFeature {
     { after, most: limit, wait_ms }: FieldsOf<'queue.listen'>,
     at: Position,
     effects: Effects,
-  ): Outcome {
+  ): OutcomeOf<'queue.listen'> {
     const retention = this.#retentionByQueue.get(queue);
     if (retention === undefined || retention.keep_ms === 0) return rejectNotRetained(queue);
-    if (after === null) return result(encode([retention.lastEventNumber, 0, []]));
+    if (after === null) return encodeResult([retention.lastEventNumber, 0, []]);
     if (after !== retention.lastEventNumber || wait_ms === 0)
       return this.#readPage(queue, after, limit, LEGACY_EVENTS, at);
     if (!effects.canWait(command.session)) return TOO_MANY_PENDING;
@@ -410,7 +413,7 @@ export class JobEvents implements JobFeature {
   /** Also finds the events of a queue whose retention was just disabled, until a later entry removes them. */
   lastStoredEventOf(queue: string, id: number, date: number): LastJobEvent | null {
     const stored = this.#log.lastEventOf(queue, id);
-    const event = stored && JOB_EVENTS[stored.kind];
+    const event = stored && STATUS_EVENTS[stored.kind];
     if (stored === undefined || event === undefined) return null;
     return [event, Math.max(0, date - stored.timestamp), hasIdBitmap(event, stored.value) ? null : stored.value];
   }
@@ -500,13 +503,13 @@ export class JobEvents implements JobFeature {
   }
 
   /** Builds a page of job events: [last event number, missed events, [[id, event, ms ago, value]...]]. */
-  #readPage(
+  #readPage<K extends JobEventKind>(
     queue: string,
     after: number,
     limit: number,
-    kinds: readonly JobEventKind[],
+    kinds: readonly K[],
     { date, rulesVersion }: Instant,
-  ): Outcome {
+  ): Result<Encoded<readonly [last: number, missed: number, events: EventRow<K>[]]>> {
     const { firstEventNumber, lastEventNumber } = this.eventRangeOf(queue);
     const lastSeen = Math.min(after, lastEventNumber);
     const start = Math.max(firstEventNumber, lastSeen + 1);
@@ -516,8 +519,8 @@ export class JobEvents implements JobFeature {
     let rows = rulesVersion < RULES_V4 ? [...rowsUpTo(Math.min(limit, V3_RESPONSE_EVENTS_MAX + 1))] : undefined;
     if (rows === undefined || rows.length > V3_RESPONSE_EVENTS_MAX)
       rows = fillPage(rowsUpTo(Math.min(limit, PAGE_EVENTS_MAX)), PAGE_EVENTS_MAX).rows;
-    const visible = rows.filter(([, event]) => event !== undefined && kinds.includes(event));
-    return result(encode([start - 1 + rows.length, start - 1 - lastSeen, visible]));
+    const visible = rows.filter((row): row is EventRow<K> => isOneOf(kinds, row[1]));
+    return encodeResult([start - 1 + rows.length, start - 1 - lastSeen, visible]);
   }
 
   /** Yields the response rows of events `from` to `to` inclusive, up to `EVENT_BYTES_PER_PAGE_MAX` bytes of values. */
@@ -578,13 +581,17 @@ export class JobEvents implements JobFeature {
   }
 }
 
-export function rejectNotRetained(queue: string): Outcome {
+export function rejectNotRetained(queue: string): Rejection {
   return rejection('INVALID', `queue ${queue} does not retain job events: set its keep_ms first`);
 }
 
 /** True for the kinds of job events that clients of release 0.2.0 know. */
-export function isLegacyEvent(event: JobEventKind): boolean {
-  return (LEGACY_EVENTS as readonly JobEventKind[]).includes(event);
+export function isLegacyEvent(event: JobEventKind) {
+  return isOneOf(LEGACY_EVENTS, event);
+}
+
+function isOneOf<K>(kinds: readonly K[], event: unknown): event is K {
+  return (kinds as readonly unknown[]).includes(event);
 }
 
 function isUnused({ keep_ms, firstEventNumber, lastEventNumber }: EventRetention): boolean {

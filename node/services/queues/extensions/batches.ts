@@ -11,6 +11,7 @@ import {
   SCREENING_CODES,
   VOID_COMMAND,
 } from '../../../../protocol/schema/services/queues/queue-batches.js';
+import type { Encoded } from '../../../engine/encoded.js';
 import { NULL_VALUE } from '../../../engine/fast-codec.js';
 import { CANCELLED } from '../../../engine/lanes.js';
 import { OperationDispatcher } from '../../../engine/operation-dispatcher.js';
@@ -23,6 +24,7 @@ import {
   type Handlers,
   type OperationProvider,
   type Outcome,
+  type OutcomeOf,
   type Position,
   rejection,
 } from '../../../engine/service.js';
@@ -32,6 +34,10 @@ const { value: BATCH_BYTES_MAX } = QUEUE_BATCH_SERVICE.limits.batch_bytes_max;
 const BATCH_TOO_BIG = rejection('TOO_BIG', `the batch has more than ${BATCH_BYTES_MAX} bytes: split it`);
 export const NOT_BATCHABLE = rejection('UNKNOWN_COMMAND', 'this command cannot be part of a batch: send it alone');
 export const NO_SUCH_QUEUE = rejection('INVALID', "the position of the command's queue is beyond the batch's queues");
+
+const encodeResults = encodeBatchResult as (
+  ...parts: Parameters<typeof encodeBatchResult>
+) => Encoded<readonly [results: unknown[], failures: BatchFailure[]]>;
 
 const VOID_OUTCOMES = SCREENING_CODES.map((code, index) => ({ argument: encode([index]), outcome: rejection(code) }));
 
@@ -81,14 +87,14 @@ export class QueueBatchService implements GroupService<typeof QUEUE_BATCH_SERVIC
 }
 
 /** Error messages are left out of the cached result, because releases word them differently and replicas must agree. */
-function combineOutcomes(parts: readonly CommandPart[]): Outcome {
+function combineOutcomes(parts: readonly CommandPart[]): OutcomeOf<'queue.batch'> {
   const failures: BatchFailure[] = [];
   const results = parts.map(({ outcome }, position) => {
     if (outcome.form === 'rejection') failures.push([position, outcome.code, outcome.message, outcome.details]);
     return outcome.form === 'result' ? outcome.bytes : NULL_VALUE;
   });
   const withoutMessages = failures.map(([position, code, , details]): BatchFailure => [position, code, '', details]);
-  const bytes = encodeBatchResult(results, withoutMessages);
-  const firstResponse = failures.length === 0 ? bytes : encodeBatchResult(results, failures);
+  const bytes = encodeResults(results, withoutMessages);
+  const firstResponse = failures.length === 0 ? bytes : encodeResults(results, failures);
   return { form: 'result', bytes, batch: { firstResponse, parts } };
 }

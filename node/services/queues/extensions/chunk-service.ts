@@ -5,12 +5,21 @@ import { GENERATED_ID } from '../../../../protocol/schema/services/queues/bullmq
 import { JOB_CHUNK_BYTES, JOB_CHUNK_SERVICE } from '../../../../protocol/schema/services/queues/job-chunks.js';
 import { queueOrDefault } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { NULL_VALUE } from '../../../engine/fast-codec.js';
-import type { GroupResourceUsage, GroupService, Handlers, Instant, Outcome } from '../../../engine/service.js';
-import { rejection, result } from '../../../engine/service.js';
+import {
+  encodeResult,
+  type GroupResourceUsage,
+  type GroupService,
+  type Handlers,
+  type Instant,
+  type OutcomeOf,
+  type Rejection,
+  rejection,
+  result,
+} from '../../../engine/service.js';
 import { chunkSizeAt } from '../chunks/chunked-values.js';
 import { type JobChunks, rejectMissingUpload } from '../chunks/job-chunks.js';
 import type { Lease } from '../chunks/value-leases.js';
-import { encodeResult, withQueueName } from '../commands/commands.js';
+import { withQueueName } from '../commands/commands.js';
 import { queueFullError } from '../core/capacity.js';
 import { OVERDRAFT_FACTOR } from '../core/job-table.js';
 import { STATE_MASKS, stateNameAt } from '../core/state-names.js';
@@ -80,7 +89,7 @@ export class JobChunkService implements GroupService<typeof JOB_CHUNK_SERVICE> {
     };
   }
 
-  #upload(queue: string, session: number, upload: Upload, at: Instant): Outcome {
+  #upload(queue: string, session: number, upload: Upload, at: Instant): OutcomeOf<'queue.upload'> {
     const { id, size, index, chunk } = upload;
     const { values, leases } = this.#chunks;
     if (!/^[0-9a-f]+$/.test(id) || chunk.length === 0 || chunk.length !== chunkSizeAt(size, index))
@@ -99,7 +108,7 @@ export class JobChunkService implements GroupService<typeof JOB_CHUNK_SERVICE> {
   }
 
   /** The limits stop new jobs well before they stop a running one, whose work would be lost. */
-  #checkCapacity(queue: string, upload: Upload, at: Instant): Outcome | undefined {
+  #checkCapacity(queue: string, upload: Upload, at: Instant): Rejection | undefined {
     const { job_chunk_bytes_max, chunked_value_bytes_max, queues_max } = this.#stores.limits;
     const { usage } = this.#chunks;
     const isRunning = isForRunningJob(this.#stores, queue, upload);

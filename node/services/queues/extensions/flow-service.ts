@@ -1,15 +1,16 @@
 /** Serves `queue.children`. */
 
-import { encode } from '../../../../protocol/encoding/codec.js';
 import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { FLOW_SERVICE } from '../../../../protocol/schema/services/queues/flows.js';
+import type { ResultValue } from '../../../engine/encoded.js';
 import { NULL_VALUE } from '../../../engine/fast-codec.js';
 import { fillPage } from '../../../engine/paging.js';
 import {
+  encodeResult,
   type GroupResourceUsage,
   type GroupService,
   type Handlers,
-  type Outcome,
+  type OutcomeOf,
   result,
 } from '../../../engine/service.js';
 import type { MessageLocation } from '../../messages/backlog.js';
@@ -43,14 +44,18 @@ export class FlowService implements GroupService<typeof FLOW_SERVICE> {
     };
   }
 
-  #listChildren(queue: string, { id, from, most: limit }: FieldsOf<'queue.children'>): Outcome {
+  #listChildren(queue: string, { id, from, most: limit }: FieldsOf<'queue.children'>): OutcomeOf<'queue.children'> {
     if (!this.#queues.lifecycle.hasJob(queue, id)) return result(NULL_VALUE);
     const childCount = this.#flows.childCountOf(queue, id);
     const { rows } = fillPage(this.#childRows([queue, id], from, childCount), limit, RESPONSE_BYTES_MAX);
-    return result(encode([childCount, rows]));
+    return encodeResult([childCount, rows]);
   }
 
-  *#childRows(parent: JobKey, from: number, childCount: number): IterableIterator<unknown> {
+  *#childRows(
+    parent: JobKey,
+    from: number,
+    childCount: number,
+  ): IterableIterator<NonNullable<ResultValue<'queue.children'>>[1][number]> {
     const { messages } = this.#queues.lifecycle;
     for (let position = from; position < childCount; position++) {
       const { queue, id, status, result, error } = this.#flows.children.get(parent, position) as ChildRecord;

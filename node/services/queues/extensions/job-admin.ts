@@ -1,9 +1,10 @@
 /** The service that finds, lists and changes the jobs of a shard's queues. */
-import { encode } from '../../../../protocol/encoding/codec.js';
+import { toPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import { JOB_ADMIN_SERVICE } from '../../../../protocol/schema/services/queues/job-admin.js';
 import { queueOrDefault } from '../../../../protocol/schema/services/queues/queue-model.js';
 import type { ChangeFeed } from '../../../engine/change-feed.js';
-import { type GroupResourceUsage, type GroupService, type Handlers, result } from '../../../engine/service.js';
+import type { ResultRow } from '../../../engine/encoded.js';
+import { encodeResult, type GroupResourceUsage, type GroupService, type Handlers } from '../../../engine/service.js';
 import { withQueueName } from '../commands/commands.js';
 import { cleanQueue } from '../commands/job-cleaning.js';
 import { cancelJobs, rerunJob, rescheduleJob, retryJob, retryJobs } from '../commands/job-commands.js';
@@ -24,7 +25,7 @@ export class JobAdminService implements GroupService<typeof JOB_ADMIN_SERVICE> {
     this.changes = queues.changes;
     this.#lifecycle = lifecycle;
     this.handlers = {
-      'queue.get': ({ id }, { name }, now) => result(encode(getJob(lifecycle, queueOrDefault(name), id, now))),
+      'queue.get': ({ id }, { name }, now) => encodeResult(getJob(lifecycle, queueOrDefault(name), id, now)),
       'queue.retry': queues.wrapHandler(({ id }, context) => retryJob(lifecycle, id, context)),
       'queue.retry_many': queues.wrapHandler(({ jobs }, { at }) => retryJobs(lifecycle, jobs, at), 'marked'),
       'queue.discard_many': queues.wrapHandler(({ jobs }, { at }) => cancelJobs(lifecycle, jobs, at), 'marked'),
@@ -34,7 +35,10 @@ export class JobAdminService implements GroupService<typeof JOB_ADMIN_SERVICE> {
       'queue.lookup': withQueueName((argument, queue, now) => lookUpJob(lifecycle, queue, argument, now)),
       'queue.jobs': withQueueName((argument, queue, now) => listJobs(lifecycle, queue, argument, now)),
       'queue.counts': withQueueName((argument, queue, now) =>
-        result(encode([...countJobs(lifecycle, queue, argument), ...Object.entries(queues.activityOf(queue, now))])),
+        encodeResult([
+          ...countJobs(lifecycle, queue, argument),
+          ...toPairs<ResultRow<'queue.counts'>>(queues.activityOf(queue, now)),
+        ]),
       ),
       'queue.clean': (argument, command, at, effects) => {
         const order = argument.id === undefined && argument.state === 'completed' ? 'marked' : 'ownFirst';
@@ -42,7 +46,7 @@ export class JobAdminService implements GroupService<typeof JOB_ADMIN_SERVICE> {
       },
       'queue.rerun': queues.wrapHandler(({ id = 0 }, context) => rerunJob(lifecycle, id, context)),
       'queue.completed': withQueueName((argument, queue, now) => listCompletedJobs(lifecycle, queue, argument, now)),
-      'queue.removals': () => result(encode(lifecycle.inFlightRemovals.count)),
+      'queue.removals': () => encodeResult(lifecycle.inFlightRemovals.count),
     };
   }
 

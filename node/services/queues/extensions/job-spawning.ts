@@ -3,7 +3,7 @@
 import { encode } from '../../../../protocol/encoding/codec.js';
 import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { NULL_VALUE } from '../../../engine/fast-codec.js';
-import type { Outcome } from '../../../engine/service.js';
+import type { OutcomeOf } from '../../../engine/service.js';
 import { rejection, result } from '../../../engine/service.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import type { QueueCommandContext } from '../commands/commands.js';
@@ -24,7 +24,7 @@ export function spawnChildren(
   adder: JobAdder,
   { id, delivery, calls, jobs: newJobs }: FieldsOf<'queue.spawn'>,
   { queue, at }: QueueCommandContext,
-): Outcome {
+): OutcomeOf<'queue.spawn'> {
   const jobs = parseJobs(newJobs);
   if ('form' in jobs) return jobs;
   const missing = checkAckedJobsExist(lifecycle, [[queue, id, delivery]], at);

@@ -4,16 +4,18 @@ import { toPairs } from '../../../../protocol/schema/primitives/named-values.js'
 import { JOB_UPDATE_SERVICE, type JobUpdate } from '../../../../protocol/schema/services/queues/job-updates.js';
 import { PRIORITY } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { RULES_V6 } from '../../../engine/rules.js';
-import { type GroupService, type Handlers, type Instant, type Outcome, rejection } from '../../../engine/service.js';
+import {
+  encodeResult,
+  type GroupService,
+  type Handlers,
+  type Instant,
+  type OutcomeOf,
+  type Rejection,
+  rejection,
+} from '../../../engine/service.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import { isUnconfirmed, STATES, stateOf } from '../../messages/state-bits.js';
-import {
-  checkAndCountReceipt,
-  encodeResult,
-  type QueueCommandContext,
-  receiptError,
-  withQueueName,
-} from '../commands/commands.js';
+import { checkAndCountReceipt, type QueueCommandContext, receiptError, withQueueName } from '../commands/commands.js';
 import { rejectChange, rejectMissingJob } from '../commands/job-errors.js';
 import { releaseJob } from '../consumers/settlement.js';
 import { queueFullError } from '../core/capacity.js';
@@ -46,7 +48,7 @@ export class JobUpdateService implements GroupService<typeof JOB_UPDATE_SERVICE>
     };
   }
 
-  #checkJobExists(verb: string, queue: string, id: number, at: Instant): Outcome | undefined {
+  #checkJobExists(verb: string, queue: string, id: number, at: Instant): Rejection | undefined {
     if (id === 0) return rejection('INVALID', `cannot ${verb} a job of queue ${queue}: \`id\` is missing`);
     const location = this.#lifecycle.locate(queue, id);
     const exists =
@@ -56,7 +58,7 @@ export class JobUpdateService implements GroupService<typeof JOB_UPDATE_SERVICE>
     return exists ? undefined : rejectMissingJob(this.#lifecycle, verb, queue, id, at);
   }
 
-  #readLog(fields: FieldsOf<'queue.logs'>, queue: string, now: Instant): Outcome {
+  #readLog(fields: FieldsOf<'queue.logs'>, queue: string, now: Instant): OutcomeOf<'queue.logs'> {
     const { id = 0, offset = 0, most = Number.POSITIVE_INFINITY, reverse } = fields;
     const missing = this.#checkJobExists('read the log of', queue, id, now);
     if (missing !== undefined) return missing;
@@ -68,13 +70,13 @@ export class JobUpdateService implements GroupService<typeof JOB_UPDATE_SERVICE>
     ]);
   }
 
-  #update(update: JobUpdate, context: QueueCommandContext): Outcome {
+  #update(update: JobUpdate, context: QueueCommandContext): OutcomeOf<'queue.update'> {
     const applied = this.apply(update, context);
     return typeof applied === 'object' ? applied : encodeResult(toPairs({ log_lines: applied }));
   }
 
   /** Returns an error response, or the number of log lines if the log has changed. */
-  apply(update: JobUpdate, { queue, at }: QueueCommandContext): Outcome | number | undefined {
+  apply(update: JobUpdate, { queue, at }: QueueCommandContext): Rejection | number | undefined {
     const { id = 0, delivery = 0 } = update;
     const problem = describeConflict(update);
     if (problem !== undefined) return rejection('INVALID', `cannot update job ${id} of queue ${queue}: ${problem}`);
@@ -110,7 +112,7 @@ export class JobUpdateService implements GroupService<typeof JOB_UPDATE_SERVICE>
   }
 
   /** A worker can write until the job is redelivered, so that a step that ends after its attempt is still stored. */
-  #checkReceipt(queue: string, id: number, update: JobUpdate): Outcome | undefined {
+  #checkReceipt(queue: string, id: number, update: JobUpdate): Rejection | undefined {
     const { delivery } = update;
     if (delivery === undefined) return undefined;
     const status = checkAndCountReceipt(this.#lifecycle, queue, id, delivery);
@@ -121,7 +123,7 @@ export class JobUpdateService implements GroupService<typeof JOB_UPDATE_SERVICE>
     return rejection('STALE_RECEIPT', message, { queue, id, delivery });
   }
 
-  #checkCapacity(queue: string, location: MessageLocation, update: JobUpdate, at: Instant): Outcome | undefined {
+  #checkCapacity(queue: string, location: MessageLocation, update: JobUpdate, at: Instant): Rejection | undefined {
     const { page, slot } = location;
     const { capacity } = this.#lifecycle;
     const { body, reject } = update;
@@ -147,7 +149,7 @@ export class JobUpdateService implements GroupService<typeof JOB_UPDATE_SERVICE>
     { id, page, slot }: MessageLocation,
     { delivery, body }: JobUpdate,
     { state }: RecordChange,
-  ): Outcome | undefined {
+  ): Rejection | undefined {
     const { bits, holder } = page.recordAt(slot);
     if (delivery !== undefined || !(body || state) || !isUnconfirmed(bits) || stateOf(bits) !== STATES.taken)
       return undefined;

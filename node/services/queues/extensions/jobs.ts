@@ -1,5 +1,4 @@
 /** Handles `queue.add`, `queue.commit` and the queue part of transactions. */
-import { encode } from '../../../../protocol/encoding/codec.js';
 import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { type AddResult, type AddressedJob, JOB_SERVICE } from '../../../../protocol/schema/services/queues/jobs.js';
 import { WORK_ACK } from '../../../../protocol/schema/services/queues/queue-delivery.js';
@@ -8,13 +7,14 @@ import { RULES_V6 } from '../../../engine/rules.js';
 import {
   type ArgumentReaders,
   type Effects,
+  encodeResult,
   type GroupResourceUsage,
   type GroupService,
   type Handlers,
   type Instant,
-  type Outcome,
+  type OutcomeOf,
   type Position,
-  result,
+  type Rejection,
 } from '../../../engine/service.js';
 import { checkAckedJobsExist, type QueueCommandContext, volumesFreedBy } from '../commands/commands.js';
 import { JobAdder, parseJobs } from '../commands/job-adder.js';
@@ -57,19 +57,22 @@ export class JobService implements GroupService<typeof JOB_SERVICE> {
     return { queue_job_data_bytes: { held: bytes, limit: bytes_max } };
   }
 
-  #add({ jobs: newJobs }: FieldsOf<'queue.add'>, { queue, at }: QueueCommandContext): Outcome {
+  #add({ jobs: newJobs }: FieldsOf<'queue.add'>, { queue, at }: QueueCommandContext): OutcomeOf<'queue.add'> {
     const jobs = parseJobs(newJobs.map(([body, options]) => [queue, body, options]));
     if ('form' in jobs) return jobs;
-    return this.#adder.check(jobs, at) ?? result(encode(this.#adder.add(jobs, at)));
+    return this.#adder.check(jobs, at) ?? encodeResult(this.#adder.add(jobs, at));
   }
 
-  #commit({ acks, jobs: newJobs }: FieldsOf<'queue.commit'>, { queue, at }: QueueCommandContext): Outcome {
+  #commit(
+    { acks, jobs: newJobs }: FieldsOf<'queue.commit'>,
+    { queue, at }: QueueCommandContext,
+  ): OutcomeOf<'queue.commit'> {
     const committed = this.#ackAndAdd(
       acks.map((ack) => [queue, ...ack]),
       newJobs,
       at,
     );
-    return 'form' in committed ? committed : result(encode([committed.statuses, committed.added]));
+    return 'form' in committed ? committed : encodeResult([committed.statuses, committed.added]);
   }
 
   /** Runs the queue part of a transaction. Returns an error response and changes nothing if any of it would fail. */
@@ -79,7 +82,7 @@ export class JobService implements GroupService<typeof JOB_SERVICE> {
     at: Position,
     effects: Effects,
     advancesScheduler: boolean,
-  ): AddResult[] | Outcome {
+  ): AddResult[] | Rejection {
     const [queue] = acks[0] ?? newJobs[0] ?? [];
     if (queue === undefined) return [];
     const named = acks.map(([name, ...ack]): AddressedAck => [queueOrDefault(name), ...ack]);
@@ -97,7 +100,7 @@ export class JobService implements GroupService<typeof JOB_SERVICE> {
     newJobs: readonly AddressedJob[],
     at: Instant,
     admission?: Admission,
-  ): Committed | Outcome {
+  ): Committed | Rejection {
     const lifecycle = this.#lifecycle;
     const jobs = parseJobs(newJobs);
     if ('form' in jobs) return jobs;

@@ -1,17 +1,19 @@
 /** Handles the operations that pause a queue or a message group for a limited time, and that report limits. */
-import { encode } from '../../../../protocol/encoding/codec.js';
 import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { fromPairs, toPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import { ACK_STATUS, DEFAULT_QUEUE } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { QUEUE_THROTTLE_SERVICE } from '../../../../protocol/schema/services/queues/queue-throttles.js';
+import { encodeTyped } from '../../../engine/encoded.js';
 import { NULL_VALUE } from '../../../engine/fast-codec.js';
 import {
   changeResult,
+  encodeResult,
   type GroupResourceUsage,
   type GroupService,
   type Handlers,
   type Instant,
-  type Outcome,
+  type OutcomeOf,
+  type Rejection,
   rejection,
   result,
 } from '../../../engine/service.js';
@@ -36,7 +38,7 @@ export class QueueThrottleService implements GroupService<typeof QUEUE_THROTTLE_
         const isProlonged = pause_ms > this.#remaining(queue, group, at).paused_ms;
         return (
           this.#pause(queue, group, pause_ms, at) ??
-          changeResult(encode(this.#remaining(queue, group, at).paused_ms), isProlonged)
+          changeResult(encodeTyped(this.#remaining(queue, group, at).paused_ms), isProlonged)
         );
       }, 'marked'),
       'queue.resume_group': queues.wrapHandler(({ group }, { queue, at }) => {
@@ -45,12 +47,12 @@ export class QueueThrottleService implements GroupService<typeof QUEUE_THROTTLE_
       }, 'marked'),
       'queue.throttling': ({ group }, { name }, now) => {
         const { paused_ms, rate_limited_ms } = this.#remaining(name || DEFAULT_QUEUE, group, now);
-        return result(encode([paused_ms, rate_limited_ms]));
+        return encodeResult([paused_ms, rate_limited_ms]);
       },
       'queue.partition': ({ fields }, { name }, { date }) => {
         const { partition } = fromPairs(fields);
         if (!partition) return rejection('INVALID', 'cannot read a partition without its name: set `partition`');
-        return result(encode(toPairs(this.#lifecycle.partitions.statusOf([name || DEFAULT_QUEUE, partition], date))));
+        return encodeResult(toPairs(this.#lifecycle.partitions.statusOf([name || DEFAULT_QUEUE, partition], date)));
       },
     };
   }
@@ -66,7 +68,7 @@ export class QueueThrottleService implements GroupService<typeof QUEUE_THROTTLE_
   #throttle(
     { id, delivery, pause_ms, only_group }: FieldsOf<'queue.throttle'>,
     { queue, at }: QueueCommandContext,
-  ): Outcome {
+  ): OutcomeOf<'queue.throttle'> {
     const lifecycle = this.#lifecycle;
     lifecycle.endHoldOfRemovedJob(queue, id, delivery);
     const invalidReceipt = checkAckedJobsExist(lifecycle, [[queue, id, delivery]], at);
@@ -84,10 +86,10 @@ export class QueueThrottleService implements GroupService<typeof QUEUE_THROTTLE_
     const state = legacyStateName(bits);
     const { paused_ms, rate_limited_ms } = this.#remaining(queue, '', at);
     const again_ms = Math.max(state === 'delayed' ? due - at.date : 0, paused_ms, rate_limited_ms);
-    return result(encode([state, again_ms]));
+    return encodeResult([state, again_ms]);
   }
 
-  #pause(queue: string, group: string, pause_ms: number, { date }: Instant): Outcome | undefined {
+  #pause(queue: string, group: string, pause_ms: number, { date }: Instant): Rejection | undefined {
     const { queueThrottles, groupThrottles } = this.#lifecycle;
     return group === ''
       ? queueThrottles.pause(queue, pause_ms, date)

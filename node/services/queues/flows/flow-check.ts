@@ -1,12 +1,12 @@
 /** Checks that the `parent` options of a command's jobs describe valid flows. */
 import { describeTagMismatch, findForbiddenOption } from '../../../../protocol/schema/flow-rules.js';
-import { type Outcome, rejection } from '../../../engine/service.js';
+import { type Rejection, rejection } from '../../../engine/service.js';
 import { queueFullError } from '../core/capacity.js';
 import type { NewJob } from '../core/job-feature.js';
 import type { QueueLimits } from '../core/limits.js';
 
 /** `storedChildren` is the number of child records that the shard already has. */
-export function checkFlow(jobs: readonly NewJob[], storedChildren: number, limits: QueueLimits): Outcome | undefined {
+export function checkFlow(jobs: readonly NewJob[], storedChildren: number, limits: QueueLimits): Rejection | undefined {
   const firstChild = jobs.find(({ options }) => options.parent !== undefined);
   if (firstChild === undefined) return undefined;
   if (jobs.length > limits.flow_jobs_max)

@@ -13,7 +13,7 @@ import { PRIORITY } from '../../../../protocol/schema/services/queues/queue-mode
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import { type EntryBudget, hasBudget } from '../../../engine/entry-budget.js';
 import { RULES_V5, RULES_V10 } from '../../../engine/rules.js';
-import { type Instant, type Outcome, rejection } from '../../../engine/service.js';
+import { type Instant, type Rejection, rejection } from '../../../engine/service.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import type {
@@ -133,7 +133,7 @@ export class Flows implements JobFeature, FlowTables {
     return (standing ? standing === 'unprocessed' : countPending(status, onDead) > 0) ? parent : undefined;
   }
 
-  check(jobs: readonly NewJob[]): Outcome | undefined {
+  check(jobs: readonly NewJob[]): Rejection | undefined {
     return checkFlow(jobs, this.children.size, this.#limits);
   }
 
@@ -310,7 +310,7 @@ export class Flows implements JobFeature, FlowTables {
   }
 
   /** Refuses the results of children that do not fit, because their parents would run without them. */
-  checkResults(jobs: readonly FinishedJob[]): Outcome | undefined {
+  checkResults(jobs: readonly FinishedJob[]): Rejection | undefined {
     if (this.#lifecycle.rules.version < RULES_V10) return undefined;
     let bytesByParent: Map<string, number> | undefined;
     let shardBytes = 0;

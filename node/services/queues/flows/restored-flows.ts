@@ -3,7 +3,7 @@ import type {
   RestoredChildFields,
   RestoredParentFields,
 } from '../../../../protocol/schema/services/queues/queue-restore.js';
-import { type Instant, type Outcome, rejection } from '../../../engine/service.js';
+import { type Instant, type Rejection, rejection } from '../../../engine/service.js';
 import { queueFullError } from '../core/capacity.js';
 import type { JobKey } from '../core/job-feature.js';
 import { stateNameAt } from '../core/state-names.js';
@@ -20,7 +20,7 @@ export function restoreChild(
   status: ChildRecord['status'],
   { result, error = '', policy, is_awaited = false, open }: RestoredChildFields,
   at: Instant,
-): Outcome | undefined {
+): Rejection | undefined {
   const [queue, id] = child;
   const { flow_children_max, flow_result_bytes_max, flow_jobs_max, parent_result_bytes_max } = lifecycle.limits;
   const { childCount = 0, pendingCount = 0, resultBytes = 0 } = flows.parents.get(...parent) ?? {};

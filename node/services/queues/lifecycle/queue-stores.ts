@@ -1,7 +1,7 @@
 /** The stores that hold the state of a shard's queues. Only `MessageLifecycle` changes the state of a message. */
 
 import { StateMachineRules } from '../../../engine/rules.js';
-import type { Instant, Outcome } from '../../../engine/service.js';
+import type { Instant, Rejection } from '../../../engine/service.js';
 import { numberRow } from '../../../engine/tables/stored-table.js';
 import type { Table } from '../../../engine/tables/table.js';
 import { stringKey } from '../../../engine/tables/table-keys.js';
@@ -154,7 +154,7 @@ export abstract class QueueStores {
   }
 
   /** Returns an error response unless a job of the queue can have this body. */
-  checkBody(queue: string, body: Buffer): Outcome | undefined {
+  checkBody(queue: string, body: Buffer): Rejection | undefined {
     return this.capacity.checkBodySize(body) ?? this.chunks.check(queue, body);
   }
 

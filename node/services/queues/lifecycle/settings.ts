@@ -15,7 +15,8 @@ import {
   SETTING_ENTRIES,
   toPositional,
 } from '../../../../protocol/schema/services/queues/queue-settings.js';
-import { type Instant, type Outcome, rejection } from '../../../engine/service.js';
+import type { ResultValue } from '../../../engine/encoded.js';
+import { type Instant, type Rejection, rejection } from '../../../engine/service.js';
 import type { RowCodec } from '../../../engine/tables/stored-table.js';
 import type { Table } from '../../../engine/tables/table.js';
 import { compareStrings, stringKey } from '../../../engine/tables/table-keys.js';
@@ -95,7 +96,7 @@ export class QueueSettingsStore {
   }
 
   /** Returns [name, value] pairs of only the settings that all replicas know, because responses are replicated. */
-  list(queue: string, { rulesVersion }: Instant): unknown[] {
+  list(queue: string, { rulesVersion }: Instant): ResultValue<'queue.settings'> {
     const values = this.#valuesOf(queue);
     return SETTING_ENTRIES.filter(([, { since }]) => since <= rulesVersion).map(([name]) => [name, values[name]]);
   }
@@ -115,7 +116,7 @@ export class QueueSettingsStore {
   }
 
   /** Applies all of `change`, or returns an error response and changes nothing. */
-  update(queue: string, change: QueueSettingsChange, at: Instant): Outcome | undefined {
+  update(queue: string, change: QueueSettingsChange, at: Instant): Rejection | undefined {
     const { events, rates } = this.#dependents;
     const { keep_ms, rate, ...rowChanges } = change;
     const previous = this.get(queue);
@@ -147,7 +148,7 @@ export class QueueSettingsStore {
     return undefined;
   }
 
-  #checkShardCapacity(change: QueueSettingsChange): Outcome | undefined {
+  #checkShardCapacity(change: QueueSettingsChange): Rejection | undefined {
     for (const unit of ['messages', 'bytes'] as const) {
       const name = `max_${unit}` as const;
       const value = change[name] ?? 0;
@@ -158,7 +159,7 @@ export class QueueSettingsStore {
     return undefined;
   }
 
-  #limitError(feature: string): Outcome {
+  #limitError(feature: string): Rejection {
     return rejection(
       'QUEUE_LIMIT',
       `limit reached: at most ${this.#limits.queues_max} queues per shard can ${feature}`,
@@ -172,7 +173,7 @@ function nonDefaultEntries(settings: RowSettings): [QueueSettingName, QueueSetti
 }
 
 /** Checks the ranges of settings again, because a log entry can come from a release that did not validate them. */
-function checkBounds(change: QueueSettingsChange): Outcome | undefined {
+function checkBounds(change: QueueSettingsChange): Rejection | undefined {
   for (const [name, setting] of SETTING_ENTRIES) {
     const value = change[name];
     if ('min' in setting && typeof value === 'number' && (value < setting.min || value > setting.max))

@@ -6,7 +6,7 @@
  */
 import { orNull, u32, u53 } from '../../../../protocol/encoding/fields.js';
 import { PRIORITY } from '../../../../protocol/schema/services/queues/queue-model.js';
-import type { Outcome } from '../../../engine/service.js';
+import type { Outcome, Rejection } from '../../../engine/service.js';
 import { numberRow, recordRow } from '../../../engine/tables/stored-table.js';
 import type { Table } from '../../../engine/tables/table.js';
 import { numberKey } from '../../../engine/tables/table-keys.js';
@@ -84,7 +84,7 @@ export class JobPositions implements JobFeature {
    * Runs `change`, and moves the job to the back of its level without indexing the states in between. `change` must not
    * deliver jobs. If it returns an error response, it must have left the job unchanged.
    */
-  moveBackAfter(queue: string, id: number, change: () => Outcome | undefined): Outcome | undefined {
+  moveBackAfter(queue: string, id: number, change: () => Outcome | undefined): Rejection | undefined {
     this.#moving = [queue, id];
     const outcome = change();
     this.#moving = undefined;

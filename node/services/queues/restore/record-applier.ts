@@ -13,7 +13,7 @@ import type {
   RestoredJobFields,
   RestoreRecord,
 } from '../../../../protocol/schema/services/queues/queue-restore.js';
-import { type Instant, type Outcome, type Position, rejection } from '../../../engine/service.js';
+import { type Instant, type Position, type Rejection, rejection } from '../../../engine/service.js';
 import type { StateRecord } from '../../messages/message-page.js';
 import {
   BLOCKED_DUE_TIME,
@@ -82,15 +82,15 @@ export class RecordApplier {
   }
 
   /** Returns an error response if the record has had no effect. */
-  apply(queue: string, [kind, fields]: RestoreRecord, at: Position): Outcome | undefined {
+  apply(queue: string, [kind, fields]: RestoreRecord, at: Position): Rejection | undefined {
     const { jobTables } = this.#lifecycle;
     if (jobTables.isOverdrawnBy(queue)) return jobDataFullError(queue, jobTables.bytes_max);
     const isAboutJob = kind !== 'job' && kind !== 'pause' && kind !== 'turn' && kind !== 'schedule';
     if (isAboutJob && !this.#lifecycle.hasJob(queue, fields[0])) return undefined;
-    return this.#appliers[kind](queue, fields as never, at) as Outcome | undefined;
+    return this.#appliers[kind](queue, fields as never, at) as Rejection | undefined;
   }
 
-  #addJob(queue: string, [id, state, body, pairs]: RecordOf<'job'>, at: Position): Outcome | undefined {
+  #addJob(queue: string, [id, state, body, pairs]: RecordOf<'job'>, at: Position): Rejection | undefined {
     const lifecycle = this.#lifecycle;
     const fields = fromPairs(pairs);
     const jobs = parseJobs([[queue, body, fields.options ?? []]]);
@@ -132,13 +132,13 @@ export class RecordApplier {
     return undefined;
   }
 
-  #checkDedupCapacity(queue: string, dedupId: string): Outcome | undefined {
+  #checkDedupCapacity(queue: string, dedupId: string): Rejection | undefined {
     const { recurringDedupIds, limits } = this.#lifecycle;
     if (dedupId === '' || recurringDedupIds.size < limits.dedup_ids_max) return undefined;
     return queueFullError(queue, `the shard of queue ${queue} has reached its limit of deduplication IDs`);
   }
 
-  #setResult(queue: string, [id, value]: RecordOf<'result'>, at: Position): Outcome | undefined {
+  #setResult(queue: string, [id, value]: RecordOf<'result'>, at: Position): Rejection | undefined {
     const { retention, chunks } = this.#lifecycle;
     if (retention.completed.get(queue, id)?.result !== null) return undefined;
     const missing = chunks.check(queue, value);
@@ -160,7 +160,7 @@ export class RecordApplier {
       deadLetterReasons.recordRetry(queue, id, { reason, stack }, then);
   }
 
-  #setSuccessor(queue: string, [id, wire]: RecordOf<'successor'>, at: Position): Outcome | undefined {
+  #setSuccessor(queue: string, [id, wire]: RecordOf<'successor'>, at: Position): Rejection | undefined {
     const job = toIncomingJob(queue, wire, 0, at);
     if (job.queue !== queue || !job.fields.keep_last || this.#lifecycle.locate(queue, id) === undefined)
       return invalid(queue, id, 'it cannot have this successor');

@@ -1,5 +1,4 @@
 /** Handles the operations that copy a queue from a backup. node/docs/design/restore.md explains their order. */
-import { encode } from '../../../../protocol/encoding/codec.js';
 import {
   type FieldsOf,
   findOperation,
@@ -12,11 +11,13 @@ import { cliNameOf, QUEUE_DEFAULTS } from '../../../../protocol/schema/services/
 import { hasBudget } from '../../../engine/entry-budget.js';
 import { NULL_VALUE, readArgument } from '../../../engine/fast-codec.js';
 import {
+  encodeResult,
   type GroupService,
   type Handlers,
-  type Outcome,
+  type OutcomeOf,
   type Position,
   type ProposedCommand,
+  type Rejection,
   rejection,
   result,
 } from '../../../engine/service.js';
@@ -58,7 +59,7 @@ export class QueueRestoreService implements GroupService<typeof QUEUE_RESTORE_SE
     this.handlers = {
       'queue.restore_check': withQueueName((argument, queue) => {
         const mark = this.#findMark(queue, argument.archive);
-        if (mark !== undefined) return result(encode([mark.cursor, mark.phase === 'ended']));
+        if (mark !== undefined) return encodeResult([mark.cursor, mark.phase === 'ended']);
         return this.#findConflict(queue, argument) ?? result(NULL_VALUE);
       }),
       'queue.restore_begin': (argument, command, at, effects) =>
@@ -71,7 +72,7 @@ export class QueueRestoreService implements GroupService<typeof QUEUE_RESTORE_SE
   }
 
   /** `QueueCapacity` refuses the jobs that a command adds to a queue which its envelope does not name. */
-  screen({ operation, name, body }: ProposedCommand): Outcome | undefined {
+  screen({ operation, name, body }: ProposedCommand): Rejection | undefined {
     const refusal = this.#lifecycle.restores.refuse(queueOrDefault(name));
     if (refusal === undefined || ALLOWED_OPERATIONS.has(operation)) return undefined;
     // A BullMQ worker checks for stalled jobs while it waits. The check finds none, because no job is active.
@@ -87,7 +88,7 @@ export class QueueRestoreService implements GroupService<typeof QUEUE_RESTORE_SE
   }
 
   /** An application can have set some of the backup's settings again, which is no conflict. */
-  #findConflict(queue: string, { settings }: FieldsOf<'queue.restore_check'>): Outcome | undefined {
+  #findConflict(queue: string, { settings }: FieldsOf<'queue.restore_check'>): Rejection | undefined {
     const lifecycle = this.#lifecycle;
     const conflict = (problem: string) => rejection('CONFLICT', `queue ${queue} ${problem}`, { queue });
     if (lifecycle.restores.isRestoring(queue)) return conflict('has a part of another restore');
@@ -102,7 +103,7 @@ export class QueueRestoreService implements GroupService<typeof QUEUE_RESTORE_SE
     return differing && conflict(`has another value of the setting ${cliNameOf(differing)}`);
   }
 
-  #begin(argument: FieldsOf<'queue.restore_begin'>, { queue, at }: Context): Outcome {
+  #begin(argument: FieldsOf<'queue.restore_begin'>, { queue, at }: Context): OutcomeOf<'queue.restore_begin'> {
     const { archive, settings, last_id } = argument;
     const { restores, limits, ids } = this.#lifecycle;
     let mark = this.#findMark(queue, archive);
@@ -120,7 +121,7 @@ export class QueueRestoreService implements GroupService<typeof QUEUE_RESTORE_SE
       mark = { ...mark, nextLink, phase: nextLink === null && !this.#hasRemains(queue) ? 'filling' : 'preparing' };
       restores.table.put(queue, mark);
     }
-    return result(encode(mark.phase !== 'preparing' ? 'ready' : mark.nextLink === null ? 'waiting' : 'searching'));
+    return encodeResult(mark.phase !== 'preparing' ? 'ready' : mark.nextLink === null ? 'waiting' : 'searching');
   }
 
   /** True while work is pending for the queue's former jobs, which would hit the restored jobs with the same IDs. */
@@ -136,7 +137,10 @@ export class QueueRestoreService implements GroupService<typeof QUEUE_RESTORE_SE
     );
   }
 
-  #apply({ archive, cursor: knownCursor, records }: FieldsOf<'queue.restore'>, { queue, at }: Context): Outcome {
+  #apply(
+    { archive, cursor: knownCursor, records }: FieldsOf<'queue.restore'>,
+    { queue, at }: Context,
+  ): OutcomeOf<'queue.restore'> {
     const mark = this.#findMark(queue, archive);
     if (mark === undefined || mark.phase === 'preparing' || mark.cursor < knownCursor) return rejectDeleted(queue);
     let { cursor } = mark;
@@ -152,10 +156,10 @@ export class QueueRestoreService implements GroupService<typeof QUEUE_RESTORE_SE
       cursor = position;
     }
     this.#lifecycle.restores.table.put(queue, { ...mark, cursor });
-    return result(encode(cursor));
+    return encodeResult(cursor);
   }
 
-  #end({ archive, cursor, forget }: FieldsOf<'queue.restore_end'>, { queue }: Context): Outcome {
+  #end({ archive, cursor, forget }: FieldsOf<'queue.restore_end'>, { queue }: Context): OutcomeOf<'queue.restore_end'> {
     const { table } = this.#lifecycle.restores;
     const mark = this.#findMark(queue, archive);
     // The deletion of a queue whose restore has ended also removes its mark.
@@ -167,7 +171,7 @@ export class QueueRestoreService implements GroupService<typeof QUEUE_RESTORE_SE
   }
 }
 
-function rejectDeleted(queue: string): Outcome {
+function rejectDeleted(queue: string): Rejection {
   return rejection('CONFLICT', `queue ${queue} was deleted or restored by another command during this restore`, {
     queue,
   });

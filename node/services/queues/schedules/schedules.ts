@@ -17,8 +17,8 @@ import type { InternalEntry, PlannedCronRun, PlannedRun } from '../../../engine/
 import { RULES_V4 } from '../../../engine/rules.js';
 import {
   type Instant,
-  type Outcome,
   type Position,
+  type Rejection,
   rejection,
   type UnplannedSchedule,
 } from '../../../engine/service.js';
@@ -149,7 +149,7 @@ export class Schedules {
   }
 
   /** Creates or updates a schedule. It keeps its previous job, and its next run if its times are unchanged. */
-  set(queue: string, argument: FieldsOf<'schedule.set'>, at: Position): Outcome | undefined {
+  set(queue: string, argument: FieldsOf<'schedule.set'>, at: Position): Rejection | undefined {
     const { schedule, skips_overlap: skipsOverlap, start_at: startAt, end_at: endAt } = argument;
     const { name, body, priority, cron, timezone, every_ms, skips_missed: skipsMissed } = SCHEDULE.toFields(schedule);
     if ((cron === '') === (every_ms === 0))

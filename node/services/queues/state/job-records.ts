@@ -8,7 +8,7 @@ import {
   type SavedStateField,
 } from '../../../../protocol/schema/services/queues/job-updates.js';
 import { RULES_V6, RULES_V7 } from '../../../engine/rules.js';
-import { type Instant, type Outcome, rejection } from '../../../engine/service.js';
+import { type Instant, type Rejection, rejection } from '../../../engine/service.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import { queueFullError } from '../core/capacity.js';
 import type { ShardQueueCounts } from '../core/counts.js';
@@ -77,7 +77,7 @@ export class JobRecords implements JobFeature {
    * Computes what `update` changes in the state and the log, or returns an error response if it exceeds a limit. With
    * `canOverdraw`, the state can exceed the shard's limit of job data.
    */
-  prepare(queue: string, id: number, update: JobUpdate, canOverdraw: boolean, at: Instant): RecordChange | Outcome {
+  prepare(queue: string, id: number, update: JobUpdate, canOverdraw: boolean, at: Instant): RecordChange | Rejection {
     const changesState = (update.state ?? update.steps ?? update.sleeps) !== undefined;
     const fields = changesState ? changeState(this.stateOf(queue, id), update, at) : undefined;
     const state = fields && encodeList(fields);
@@ -126,7 +126,7 @@ export class JobRecords implements JobFeature {
     queue: string,
     id: number,
     { state, log }: { state?: SavedStateField[]; log?: string[] },
-  ): Outcome | undefined {
+  ): Rejection | undefined {
     const blob = state && encodeList(state);
     const excess = state && describeExcess(state, blob?.length ?? 0);
     if (excess !== undefined)

@@ -13,7 +13,7 @@ import {
   queueOrDefault,
 } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { FINISHED_JOBS_MAX } from '../../../../protocol/schema/services/queues/queue-settings.js';
-import type { Instant, Outcome } from '../../../engine/service.js';
+import type { Instant, Rejection } from '../../../engine/service.js';
 import { rejection } from '../../../engine/service.js';
 import type { NewJob } from '../core/job-feature.js';
 import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
@@ -66,7 +66,7 @@ export function toIncomingJob(defaultQueue: string, wire: BullMQJob, now: number
 export function checkIncomingJob(
   own: string,
   { queue, wire, options: { key = '' }, fields: { parent, dedup, keep_last } }: IncomingJob,
-): Outcome | undefined {
+): Rejection | undefined {
   for (const other of parent === undefined ? [queue] : [queue, queueOrDefault(parent[0])]) {
     const problem =
       other === own ? undefined : QUEUE_NAMING.isValid(other) ? describeTagMismatch(own, other) : QUEUE_NAMING.rule;
@@ -97,7 +97,7 @@ export function insertJob(
 }
 
 /** Gives a queue the settings with which it follows BullMQ's rules. The native failure count then counts only stalls. */
-export function adoptQueue({ settings }: MessageLifecycle, queue: string, at: Instant): Outcome | undefined {
+export function adoptQueue({ settings }: MessageLifecycle, queue: string, at: Instant): Rejection | undefined {
   if (hasBullMQSettings(settings.get(queue))) return undefined;
   const { keep_completed, keep_completed_ms } = settings.get(queue);
   const retention = keep_completed + keep_completed_ms === 0 && { keep_completed: FINISHED_JOBS_MAX };

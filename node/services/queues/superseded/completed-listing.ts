@@ -1,10 +1,9 @@
 /** Serves `queue.completed`. */
-import { encode } from '../../../../protocol/encoding/codec.js';
 import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import { ResponsePage } from '../../../engine/paging.js';
 import { RULES_V5 } from '../../../engine/rules.js';
-import { type Instant, type Outcome, result } from '../../../engine/service.js';
+import { encodeResult, type Instant, type OutcomeOf } from '../../../engine/service.js';
 import { endsWithOmittedBody, getJob, type JobRow, toCompletedJobRow } from '../commands/job-queries.js';
 import { rejectNotRetained } from '../events/events.js';
 import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
@@ -22,7 +21,7 @@ export function listCompletedJobs(
   queue: string,
   { before: afterId, cursor, most: limit }: FieldsOf<'queue.completed'>,
   now: Instant,
-): Outcome {
+): OutcomeOf<'queue.completed'> {
   const { retention } = lifecycle;
   const { lists } = retention;
   if (!retention.isUsedBy(queue)) return rejectNotRetained(queue);
@@ -33,7 +32,7 @@ export function listCompletedJobs(
   const canContinue = () => !page.isFull && !endsWithOmittedBody(page.rows);
   while (retention.isCompleted(queue, id) && canContinue() && page.add(getJob(lifecycle, queue, id, now) as JobRow))
     id = lists.neighbourOf(queue, id, OLDEST);
-  return result(encode([page.rows, retention.isCompleted(queue, id) ? ID_CURSOR_OFFSET + id : 0]));
+  return encodeResult([page.rows, retention.isCompleted(queue, id) ? ID_CURSOR_OFFSET + id : 0]);
 }
 
 function listFromEvents(
@@ -42,7 +41,7 @@ function listFromEvents(
   afterId: number,
   cursor: number,
   page: ResponsePage<JobRow>,
-): Outcome {
+): OutcomeOf<'queue.completed'> {
   const { events } = lifecycle;
   const { firstEventNumber, lastEventNumber } = events.eventRangeOf(queue);
   // Events expire in order, so if the job `afterId` is no longer retained, neither is any earlier job.
@@ -55,5 +54,5 @@ function listFromEvents(
     const job = events.completedJobOf(event);
     if (event && job && !page.add(toCompletedJobRow(lifecycle, queue, event.jobId, job))) break;
   }
-  return result(encode([page.rows, eventNumber >= firstEventNumber ? eventNumber : 0]));
+  return encodeResult([page.rows, eventNumber >= firstEventNumber ? eventNumber : 0]);
 }

@@ -1,6 +1,5 @@
 /** Handles the operations that newer ones have replaced. Their results are released, and must not change. */
 
-import { encode } from '../../../../protocol/encoding/codec.js';
 import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { SCHEDULE } from '../../../../protocol/schema/services/queues/queue-fields.js';
 import { DEFAULT_QUEUE } from '../../../../protocol/schema/services/queues/queue-model.js';
@@ -14,28 +13,28 @@ import { RULES_V4 } from '../../../engine/rules.js';
 import {
   type Command,
   type Effects,
+  encodeResult,
   type Handlers,
   type Outcome,
+  type OutcomeOf,
   type Position,
-  result,
 } from '../../../engine/service.js';
 import type { MessageQueue } from '../../messages/message-queue.js';
 import { STATES } from '../../messages/state-bits.js';
 import { DEFAULT_PURGE_MASK, redrivePage } from '../commands/bulk-operations.js';
 import {
-  encodeResult,
   type QueueCommandContext,
   type QueueCommands,
   type ServingOrder,
   withQueueName,
 } from '../commands/commands.js';
-import { cancelJob } from '../commands/job-commands.js';
+import { rejectMissingJob } from '../commands/job-errors.js';
 import { purgeMessages } from '../commands/purge.js';
-import { getJobStatus, peekMessages } from '../commands/queries.js';
+import { getJobStatus, LEGACY_STATE_NAMING, peekMessages } from '../commands/queries.js';
 import { LEGACY_STATE_MASKS } from '../core/state-names.js';
 import { isLegacyEvent } from '../events/events.js';
 import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
-import { listSchedules } from '../schedules/schedule-listing.js';
+import { listSchedules, toLegacyScheduleRow } from '../schedules/schedule-listing.js';
 import type { Schedules } from '../schedules/schedules.js';
 
 /** The part of the queue service that the handlers use. Its fields are read only when a handler runs. */
@@ -43,11 +42,11 @@ interface QueueService {
   readonly lifecycle: MessageLifecycle;
   readonly commands: QueueCommands;
   readonly schedules: Schedules;
-  setSchedule(queue: string, argument: FieldsOf<'schedule.set'>, at: Position): Outcome;
-  wrapHandler<A>(
-    handle: (argument: A, context: QueueCommandContext) => Outcome,
+  setSchedule(queue: string, argument: FieldsOf<'schedule.set'>, at: Position): OutcomeOf<'schedule.set'>;
+  wrapHandler<A, O extends Outcome>(
+    handle: (argument: A, context: QueueCommandContext) => O,
     order?: ServingOrder,
-  ): (argument: A, command: Command, at: Position, effects: Effects) => Outcome;
+  ): (argument: A, command: Command, at: Position, effects: Effects) => O;
 }
 
 type SupersededHandlers = Pick<Handlers<typeof QUEUE_SERVICE>, keyof typeof SUPERSEDED_OPERATIONS>;
@@ -72,23 +71,27 @@ export function createSupersededHandlers(service: QueueService): SupersededHandl
       ({ rate }, context) => service.commands.changeSettings({ rate }, context) ?? encodeResult(rate),
     ),
     'queue.purge': service.wrapHandler((argument, context) => purge(service.lifecycle, argument, context)),
-    'queue.remove': service.wrapHandler(({ id }, context) =>
-      cancelJob(service.lifecycle, id, context, { hidesBlocked: true }),
-    ),
+    'queue.remove': service.wrapHandler(({ id }, { queue, at }) => {
+      const state = service.lifecycle.remove(queue, id, at);
+      if (state === undefined) return rejectMissingJob(service.lifecycle, 'remove', queue, id, at);
+      // The clients of this operation do not know the state `blocked`.
+      return encodeResult(state === 'blocked' ? 'delayed' : state);
+    }),
     'queue.redrive': service.wrapHandler(({ most }, context) => {
       const page = redrivePage(service.lifecycle, most, null, context);
       if ('form' in page) return page;
       return encodeResult([page.count, service.lifecycle.countInStates(context.queue, LEGACY_STATE_MASKS.dead)]);
     }),
     'queue.look': withQueueName((argument, queue, now) =>
-      result(encode(peekMessages(service.lifecycle, queue, argument, false, now))),
+      encodeResult(peekMessages(service.lifecycle, queue, argument, LEGACY_STATE_NAMING, now)),
     ),
     'queue.listen': (argument, command, at, effects) =>
       service.lifecycle.events.listen(command.name || DEFAULT_QUEUE, command, argument, at, effects),
     'queue.recall': withQueueName(({ id }, queue, now) => {
       const [, lastEvent] = getJobStatus(service.lifecycle, queue, id, now);
-      const [event] = lastEvent ?? [];
-      return result(encode(event !== undefined && isLegacyEvent(event) ? lastEvent : null));
+      if (lastEvent === null) return encodeResult(null);
+      const [event, ago_ms, value] = lastEvent;
+      return encodeResult(isLegacyEvent(event) ? [event, ago_ms, value] : null);
     }),
     'queue.schedule': (argument, command, at) =>
       service.setSchedule(
@@ -97,7 +100,7 @@ export function createSupersededHandlers(service: QueueService): SupersededHandl
         at,
       ),
     'queue.schedules': withQueueName((argument, queue, now) =>
-      result(encode(listSchedules(service.schedules, queue, argument, false, now))),
+      encodeResult(listSchedules(service.schedules, queue, argument, toLegacyScheduleRow, now)),
     ),
   };
 }
@@ -106,7 +109,7 @@ function purge(
   lifecycle: MessageLifecycle,
   { state }: FieldsOf<'queue.purge'>,
   { queue, at }: QueueCommandContext,
-): Outcome {
+): OutcomeOf<'queue.purge'> {
   const stateMask = state === '' ? DEFAULT_PURGE_MASK : LEGACY_STATE_MASKS[state] & ~(1 << STATES.reserved);
   const countBefore = lifecycle.countInStates(queue, stateMask);
   const ids = firstMessageIds(lifecycle.messages.find(queue), stateMask, lifecycle.limits.moves_per_command_max);

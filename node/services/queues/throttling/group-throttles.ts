@@ -7,7 +7,7 @@ import { text, u53 } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import type { QueueSettingsChange } from '../../../../protocol/schema/services/queues/queue-settings.js';
 import { hasBudget } from '../../../engine/entry-budget.js';
-import { type Instant, type Outcome, rejection } from '../../../engine/service.js';
+import { type Instant, type Rejection, rejection } from '../../../engine/service.js';
 import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
 import { type RowCodec, recordRow } from '../../../engine/tables/stored-table.js';
 import type { Table } from '../../../engine/tables/table.js';
@@ -107,7 +107,7 @@ export class GroupThrottles implements JobFeature {
   }
 
   /** Stops a group's deliveries for at least `pause_ms`, or returns an error response and changes nothing. */
-  pause(queue: string, group: string, pause_ms: number, date: number): Outcome | undefined {
+  pause(queue: string, group: string, pause_ms: number, date: number): Rejection | undefined {
     if (!this.#canStore(this.#table.get([queue, group])))
       return rejection(
         'QUEUE_LIMIT',

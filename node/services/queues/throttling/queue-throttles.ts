@@ -8,7 +8,7 @@ import {
   RATE_PERIOD_MS,
 } from '../../../../protocol/schema/services/queues/queue-settings.js';
 import { hasBudget, TIMERS_PER_ENTRY_MAX } from '../../../engine/entry-budget.js';
-import { type Effects, type Instant, type Outcome, rejection } from '../../../engine/service.js';
+import { type Effects, type Instant, type Rejection, rejection } from '../../../engine/service.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import type { JobFeature, ServeWaiters } from '../core/job-feature.js';
 import type { QueueLimits } from '../core/limits.js';
@@ -58,7 +58,7 @@ export class QueueThrottles implements JobFeature {
   }
 
   /** Stops deliveries for at least `pause_ms`, or returns an error response and changes nothing. */
-  pause(queue: string, pause_ms: number, date: number): Outcome | undefined {
+  pause(queue: string, pause_ms: number, date: number): Rejection | undefined {
     const throttle = this.#table.get([queue, '']);
     if (throttle === NO_THROTTLE && this.#table.size >= this.#limits.queues_max)
       return rejection(

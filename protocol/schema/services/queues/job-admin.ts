@@ -5,6 +5,7 @@ import { LIMITS } from '../../../limits.js';
 import { clamped, identifier, opaqueBytes, quantity } from '../../primitives/bounds.js';
 import { limitedGauge } from '../../primitives/metric.js';
 import { namedFields, namedParams } from '../../primitives/named-values.js';
+import { nil } from '../../primitives/nil.js';
 import { type Decoded, param, params } from '../../primitives/params.js';
 import { writeAccess } from '../../primitives/permissions.js';
 import { formatExactMs, formatMsFlag } from '../command-format.js';
@@ -229,7 +230,7 @@ export const JOB_ADMIN_SERVICE = {
       since: 4,
       ...WRITES_QUEUE,
       argument: params(JOB_ID, param('delay_ms', delay_ms, 'the new delay; 0 makes the job ready')),
-      result: named('nil', any),
+      result: nil,
       description:
         'Replaces the remaining delay of a delayed job. Result: nil. The expiry period of the job moves with its delay. For a recurring message, the command sets the time of the next copy. Fails with `WRONG_STATE` if the job is not delayed or its message group is throttled beyond the new delay, and with `NOT_FOUND` if it is unknown.',
       text: ({ id, delay_ms }, queue) =>

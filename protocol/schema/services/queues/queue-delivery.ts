@@ -1,7 +1,8 @@
 /** Declares the operations that deliver messages, and those with which a worker settles a delivery. */
 
-import { any, flag, list, named, orNull, tuple, u32, u53 } from '../../../encoding/fields.js';
+import { flag, list, orNull, tuple, u32, u53 } from '../../../encoding/fields.js';
 import { clamped } from '../../primitives/bounds.js';
+import { nil } from '../../primitives/nil.js';
 import { param, params } from '../../primitives/params.js';
 import { writeAccess } from '../../primitives/permissions.js';
 import { formatExactMs, formatMsFlag, formatMsgpack } from '../command-format.js';
@@ -149,7 +150,7 @@ export const DELIVERY_OPERATIONS = {
     unsequenced: true,
     ...WRITES_QUEUE,
     argument: params(RECEIPTS, VISIBILITY),
-    result: named('nil', any),
+    result: nil,
     description:
       'Confirms that a worker is starting the handlers of messages that `queue.work` has prefetched, which starts their visibility timeout. Result: nil. Messages that are already confirmed, redelivered or gone are ignored. It can be sent as an unsequenced command.',
     text: ({ receipts }, queue) => `${queuePrefix(queue)}start ${formatReceipts(receipts)}`,
@@ -203,7 +204,7 @@ export const DELIVERY_OPERATIONS = {
     since: 5,
     ...WRITES_QUEUE,
     argument: params(RECEIPTS),
-    result: named('nil', any),
+    result: nil,
     description:
       'Requeues delivered jobs that no handler has started. It counts no failure, and unlike after a release by `queue.nack`, the jobs can still expire. Result: nil. A delivery that is no longer in flight is ignored.',
     text: ({ receipts }, queue) => `${queuePrefix(queue)}return ${formatReceipts(receipts)}`,

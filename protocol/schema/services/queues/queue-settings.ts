@@ -356,6 +356,10 @@ export const POSITIONAL_SETTINGS = tuple(u32, u32, u32, u32, flag);
 type PositionalSettings = readonly [number | null, number | null, number | null, number | null, boolean | null];
 
 /** Lists settings in the order of `POSITIONAL_SETTING_NAMES`, with null for an absent setting. */
+export function toPositional(
+  settings: Pick<QueueSettingValues, (typeof POSITIONAL_SETTING_NAMES)[number]>,
+): readonly [number, number, number, number, boolean];
+export function toPositional(settings: QueueSettingsChange): PositionalSettings;
 export function toPositional(settings: QueueSettingsChange): PositionalSettings {
   return POSITIONAL_SETTING_NAMES.map((name) => settings[name] ?? null) as unknown as PositionalSettings;
 }

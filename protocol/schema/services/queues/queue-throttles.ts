@@ -1,10 +1,11 @@
 /** Declares the operations that pause a queue or a message group for a limited time, and that report limits. */
 
-import { any, flag, named, oneOf, text, tuple, u32, u53 } from '../../../encoding/fields.js';
+import { flag, oneOf, text, tuple, u32, u53 } from '../../../encoding/fields.js';
 import { LIMITS } from '../../../limits.js';
 import { ranged } from '../../primitives/bounds.js';
 import { limitedGauge } from '../../primitives/metric.js';
 import { fromPairs, namedFields } from '../../primitives/named-values.js';
+import { nil } from '../../primitives/nil.js';
 import { param, params } from '../../primitives/params.js';
 import { formatExactMs } from '../command-format.js';
 import { command, limit, read, scaledLimit } from '../service.js';
@@ -81,7 +82,7 @@ export const QUEUE_THROTTLE_SERVICE = {
       since: 4,
       ...WRITES_QUEUE,
       argument: params(param('group', group, 'the message group')),
-      result: named('nil', any),
+      result: nil,
       description: 'Ends the timed pause of one message group, if it has one. Result: nil. Rate limits still apply.',
       text: ({ group }, queue) => `${queuePrefix(queue)}resume${formatGroupFlag(group)}`,
     }),

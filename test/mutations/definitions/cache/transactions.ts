@@ -54,8 +54,8 @@ export const TRANSACTION_MUTATIONS: readonly Mutation[] = [
       },
       {
         file: 'node/services/transactions/run-transaction.ts',
-        before: 'return result(encode([versions, added]));',
-        after: "return 'form' in added ? added : result(encode([versions, added]));",
+        before: 'return encodeResult([versions, added]);',
+        after: "return 'form' in added ? added : encodeResult([versions, added]);",
       },
     ],
     caughtBy: { workload: 'transactions', seed: 3 },
