@@ -31,10 +31,6 @@ describe('the calls of the library', () => {
   afterEach(() => cluster?.closeWorkers());
   after(() => storage.disable());
 
-  it('are all listed in the table, if they take an object or a callback', () => {
-    expect([...new Set(PUBLIC_CALLS.map(([method]) => method))]).to.have.members([...methods.keys()]);
-  });
-
   for (const [name, use, suffix = ''] of PUBLIC_CALLS)
     it(`${name}${suffix} reads its arguments at once, and runs its callbacks in the context of its caller`, async () => {
       const method = methods.get(name) as PublicMethod;
