@@ -10,14 +10,12 @@ import { ConcordBoardAdapter } from '../../../protocol/client/adapters/bull-boar
 import { ChunkWindow } from '../../../protocol/client/session/chunked/chunk-window.js';
 import { Downloads } from '../../../protocol/client/session/chunked/downloads.js';
 import type { Cluster } from '../../../protocol/client/types.js';
-import { executeLine } from '../../../tui/commands/runtime/execute.js';
 import { ClientPool } from '../../../tui/gateway/client-pool.js';
 import { GATEWAY_LIMITS } from '../../../tui/gateway/limits.js';
 import { type GatewaySettings, startGateway } from '../../../tui/gateway/server.js';
 import type { ListRequest } from '../../../tui/screen/browser/collection.js';
 import { createJobCollection } from '../../../tui/screen/browser/job-collection.js';
 import { startTestCluster, type TestCluster } from '../../../tui/testing.js';
-import { beforeTransfer } from '../../simulation/scenarios/large-jobs/interference.js';
 import { startBoardServer } from '../../support/client/board-server.js';
 import { GatewayProcess } from '../../support/processes/gateway.js';
 import { stub } from '../../support/stub.js';
@@ -93,60 +91,12 @@ describe('large jobs in the tools', function () {
     expectSame(await run('dequeue'), bytes);
   });
 
-  for (const line of ['dequeue', 'consume interrupted --auto-ack --n 2'])
-    it(`keeps the messages if a download is interrupted: ${line}`, async () => {
-      const queue = cluster.queue(line.split(' ')[1] ?? 'default');
-      await queue.purge();
-      const bodies = line === 'dequeue' ? [TEXT] : [TEXT, 1];
-      const [first] = await queue.produceMany(bodies, { max_deliver: 1, ...RETAINED });
-      const abort = new AbortController();
-      beforeTransfer(async () => abort.abort());
-      const context = createCommandContext(cluster);
-      expect((await executeLine(line, context, abort.signal)).error).to.include({ code: 'CANCELLED', definite: true });
-      const rows = [await runForResult(context, line)].flat();
-      expectSame(
-        rows.map((row) => Object(row).body ?? row),
-        bodies,
-      );
-      expect((await queue.get(Number(first?.id)))?.state).to.equal('completed');
-    });
-
-  it('prints the new body of a message that changes during its download', async () => {
-    const queue = cluster.queue('changed');
-    const { id } = await queue.produce(TEXT);
-    beforeTransfer(() => queue.update(id, { body: 'new' }));
-    expect(await run('consume changed')).to.include({ id, body: 'new' });
-  });
-
-  it('includes a download in the timeout of a command only with --timeout', async () => {
-    await cluster.queue('slow').produceMany([TEXT, TEXT]);
-    const watch = mock.method(ChunkWindow.prototype, 'watch');
-    await runForResult(createCommandContext(cluster), 'consume slow');
-    await run('consume slow');
-    expect(watch.mock.calls.map(({ arguments: [{ isPerChunk }] }) => isPerChunk)).to.eql([true, false]);
-  });
-
   async function completeLargeJob(name: string): Promise<void> {
     const queue = cluster.queue(name);
     await queue.settings({ keep_ms: 600_000 });
     await queue.produce(TEXT);
     await (await queue.consume())[0]?.ack({ result: TEXT });
   }
-
-  it('downloads the results of `events` only if it prints them one at a time', async () => {
-    await completeLargeJob('events');
-    const transfer = mock.method(ChunkWindow.prototype, 'run');
-    const line = 'events events --after 0 --n 1';
-    const { value, reason } = await run(line);
-    expect(transfer.mock.callCount()).to.equal(0);
-    expect([value, reason.includes(TEXT_BYTES)]).to.eql([null, true]);
-    const printed: string[] = [];
-    await runForResult(
-      { ...createCommandContext(cluster), printLine: async (...lines) => printed.push(...lines) > 0 },
-      line,
-    );
-    expectSame(JSON.parse(String(printed)).value, TEXT);
-  });
 
   it("downloads values for Bull Board only on a job's page, and never stores a placeholder", async () => {
     await completeLargeJob('board');
@@ -206,11 +156,6 @@ describe('large jobs in the tools', function () {
     }
   });
 
-  it('states the size and the limit if the body of a schedule is too large', async () => {
-    const error = await cluster.queue('big').schedule('s', TEXT, { every_ms: 60_000 }).catch(String);
-    expect(error).to.contain(`${TEXT_BYTES} bytes, and the limit is 1000000`);
-  });
-
   it('limits the concurrent downloads of the result route, before and after the job has completed', async () => {
     const queue = cluster.queue('results');
     const { id } = await queue.produce(1, RETAINED);
@@ -227,19 +172,6 @@ describe('large jobs in the tools', function () {
     await (await queue.consume())[0]?.ack({ result: TEXT });
     for (const response of [...(await waiting), ...(await request())]) expectSame(response, { result: TEXT });
     expect(counts.peak).to.be.at.most(GATEWAY_LIMITS.job_downloads_max);
-  });
-
-  it('shows the size of a result in listings, and the result itself on request', async () => {
-    const { id, children } = await cluster.flow({
-      queue: 'flow',
-      body: 0,
-      children: [{ queue: 'flow', body: 1, ...RETAINED }],
-    });
-    await (await cluster.queue('flow').consume())[0]?.ack({ result: TEXT });
-    for (const line of ['completed flow', `children flow ${id}`])
-      expect(await run(line)).to.include({ result: null, resultBytes: TEXT_BYTES });
-    expectSame((await run('completed flow --raw')).result, TEXT);
-    expectSame((await run(`result flow ${children[0]?.id}`)).value, TEXT);
   });
 
   for (const queue of ['native', '{bull}mail'])

@@ -29,6 +29,7 @@ export interface CommandResults {
 
 export class SimulatedScreen {
   readonly store: ScreenStore;
+  readonly clock: ScreenClock;
   /** Called before each action, and thus once in each state of the screen. */
   onAction = () => {};
   readonly #cluster: SimulatedCluster;
@@ -42,6 +43,7 @@ export class SimulatedScreen {
       wall: () => cluster.wallTime,
       after: (ms, task) => cluster.time.schedule(ms, task, null),
     };
+    this.clock = clock;
     this.store = new ReducerStore(initialScreenState('sim', false, clock.now()), reduceScreen, clock, () =>
       this.onAction(),
     );

@@ -2,6 +2,7 @@
  * Loads the BullMQ backend into a simulated process. The backend uses Node.js's timers, clocks and randomness directly,
  * so each process evaluates its own copy, in which those names refer to the simulation.
  */
+import { createHash } from 'node:crypto';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -119,6 +120,7 @@ function load<Exports>(cluster: SimulatedCluster, client: Cluster, entry: string
     'node:perf_hooks': { performance },
     'node:timers/promises': { setTimeout: sleep },
     'node:crypto': {
+      createHash,
       randomFillSync: (words: Uint32Array) => words.set(words.map(() => random.uint32())),
       randomInt: (limit: number) => random.uint32() % limit,
       randomUUID: () => String(random.uint32()).padStart(36, '0'),

@@ -21,6 +21,8 @@ export interface Backend {
   readonly library: typeof BullMQ;
   readonly factory: BullMQ.BackendFactory;
   readonly connection: BullMQ.ConnectionOptions;
+  /** Waits for a condition. Default: polls in real time. */
+  readonly until?: typeof until;
 }
 
 type Job = BullMQ.Job;
@@ -43,12 +45,14 @@ export class ScenarioApp {
   /** The messages of all `error` events. */
   readonly errors: string[] = [];
   readonly #backend: Backend;
+  readonly #until: typeof until;
   readonly #closers: (() => Promise<void>)[] = [];
   #manualWorker: ReturnType<ScenarioApp['worker']> | undefined;
 
   constructor(backend: Backend, name = `q${randomUUID()}`) {
     this.name = name;
     this.#backend = backend;
+    this.#until = backend.until ?? until;
     this.library = backend.library;
     this.queue = this.openQueue(this.name);
   }
@@ -106,7 +110,7 @@ export class ScenarioApp {
       current = await this.queue.getJobState(id);
       return current === state;
     };
-    await until(`job ${id} is ${state}`, hasState, () => `(it is ${current}; errors: ${this.errors})`);
+    await this.#until(`job ${id} is ${state}`, hasState, () => `(it is ${current}; errors: ${this.errors})`);
     return await this.get(id);
   }
 
@@ -119,7 +123,7 @@ export class ScenarioApp {
   /** Waits for the next job, and returns it locked with `TOKEN`. */
   async take(): Promise<Job> {
     let job: Job | undefined;
-    await until('a job starts', async () => {
+    await this.#until('a job starts', async () => {
       job = await this.poll();
       return job !== undefined;
     });
@@ -161,7 +165,7 @@ export class ScenarioApp {
     /** Events are ordered, so all earlier events precede a marker. A listener that is starting can miss a marker. */
     const read = async () => {
       const marker = randomUUID();
-      await until('the listener receives a marker', async () => {
+      await this.#until('the listener receives a marker', async () => {
         await producer.publishEvent({ eventName: 'marker', marker });
         return markers.has(marker);
       });

@@ -167,6 +167,17 @@ describe('the audit log', () => {
     ]);
   });
 
+  it('logs the path of a purged file, but not of a removed file that can be restored', () => {
+    for (const argument of [
+      ['customers/6', null],
+      ['customers/7', null, true],
+    ])
+      audit.watchCommand(AUDITED_CLIENT, createEnvelope('file.remove', argument)).respond(SUCCESS_RESPONSE);
+    expect(lines.map(({ action, detail }) => [action, detail])).to.deep.equal([
+      ['file.remove', 'rm customers/7 --purge'],
+    ]);
+  });
+
   it('logs a retried command once', () => {
     for (const response of [createFailure('NOT_LEADER', true), SUCCESS_RESPONSE, SUCCESS_RESPONSE])
       audit.watchCommand(AUDITED_CLIENT, createEnvelope('queue.clear', ['dead', 0], 'jobs')).respond(response);

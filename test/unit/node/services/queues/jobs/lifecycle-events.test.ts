@@ -1,6 +1,7 @@
 /** Tests the opt-in events, and the read that selects and numbers events. */
 import { expect } from 'chai';
 import { encode } from '../../../../../../protocol/encoding/codec.js';
+import { EVENT_ROW } from '../../../../../../protocol/schema/services/queues/queue-events.js';
 import { createKeyedShard } from '../../../../../support/services/keyed-shard.js';
 import { WORKER_A, WORKER_B } from '../../../../../support/services/queue-shard-fixture.js';
 
@@ -87,6 +88,13 @@ describe('a read of job events', () => {
     for (let i = 0; i < 3; i++) shard.add();
     shard.send('queue.clear', ['', 0]);
     expect(eventsOf(shard, 2)).to.deep.equal(['added 2', 'ready 2', 'purged 2']);
+  });
+
+  it("returns a completed job's result in the declared field", () => {
+    const shard = createKeyedShard({ keep_ms: 60_000 });
+    shard.complete({}, 'sent');
+    const { events = [] } = shard.follow({ after: 0 });
+    expect(events.map((row) => EVENT_ROW.toFields(row).value)).to.deep.equal([encode('sent')]);
   });
 
   it('returns the name and key of a job that is gone', () => {

@@ -1,11 +1,15 @@
 /** Counts the requests that each method of the BullMQ backend makes through the client library. */
-import * as library from 'bullmq';
+// BullMQ's dependencies define globals, which must exist before the first test.
+import 'bullmq';
+import type * as library from 'bullmq';
 import { expect } from 'chai';
-import { createBullMQBackend } from '../../../protocol/client/adapters/bullmq.js';
-import type { Cluster } from '../../../protocol/client/index.js';
-import { bullMQKeyOf } from '../../../protocol/schema/services/queues/bullmq-format.js';
-import { startTestCluster, type TestCluster } from '../../../tui/testing.js';
-import { HOUR_MS, ScenarioApp, TOKEN } from '../../support/client/bullmq/scenario.js';
+import type { Cluster } from '../../../../protocol/client/index.js';
+import { bullMQKeyOf } from '../../../../protocol/schema/services/queues/bullmq-format.js';
+import { HOUR_MS, ScenarioApp, TOKEN } from '../../../support/client/bullmq/scenario.js';
+import type { SimulatedCluster } from '../../cluster/cluster.js';
+import { loadBackend, loadBullMQ } from '../../workloads/features/bullmq-backend-loader.js';
+import { sleep } from '../large-jobs/interference.js';
+import { startCluster } from '../scenario-helpers.js';
 
 type Backend = library.IQueueBackend & {
   linkWorker(worker: { isRunning(): boolean }): void;
@@ -143,20 +147,32 @@ function recordCalls<T extends object>(target: T, calls: string[]): T {
 }
 
 describe('the requests of the BullMQ backend', () => {
-  let nodes: TestCluster;
+  let nodes: SimulatedCluster;
   let cluster: Cluster;
+  let bullmq: typeof library;
 
   before(async () => {
-    nodes = await startTestCluster({ nodes: 1 });
-    cluster = await nodes.connect({ timeout_ms: 30_000 });
+    nodes = await startCluster({ nodeIds: ['n1'], shards: 1 });
+    cluster = await nodes.result(nodes.client('a'));
+    bullmq = loadBullMQ(nodes, cluster);
   });
-  after(() => nodes?.close());
+
+  const createBackend = (client: Cluster) => loadBackend({ cluster: nodes }, client, {});
+  const createApp = (client: Cluster) =>
+    new ScenarioApp({
+      library: bullmq,
+      factory: createBackend(client),
+      connection: {},
+      async until(_, condition) {
+        while (!(await condition())) await sleep(nodes, 5);
+      },
+    });
 
   async function listRequests(method: string, call: Calls[Method]): Promise<string[]> {
     const requests: string[] = [];
-    const app = new ScenarioApp({ library, factory: createBullMQBackend(cluster), connection: {} });
+    const app = createApp(cluster);
     const options = { connection: {}, name: 'worker', limiter: { max: 10, duration: HOUR_MS } };
-    const backend = createBullMQBackend(recordCalls(cluster, requests))(app.name, options);
+    const backend = createBackend(recordCalls(cluster, requests))(app.name, options);
     try {
       const job = await app.add('a');
       await Reflect.get(backend, method)(...(typeof call === 'function' ? await call(app, job) : (call ?? [])));
@@ -167,25 +183,21 @@ describe('the requests of the BullMQ backend', () => {
   }
 
   it('are counted for every method', () => {
-    const backend = createBullMQBackend(cluster)('mail', { connection: {} });
+    const backend = createBackend(cluster)('mail', { connection: {} });
     const methods = Object.keys(backend).filter((name) => typeof Reflect.get(backend, name) === 'function');
     expect([JOB_CHANGES, ...Object.values(OTHER_CALLS_BY_COUNT)].flatMap(Object.keys)).to.have.members(methods);
   });
 
   async function withQueue(run: (queue: ScenarioApp['queue'], requests: string[]) => Promise<void>): Promise<void> {
     const requests: string[] = [];
-    const app = new ScenarioApp({
-      library,
-      factory: createBullMQBackend(recordCalls(cluster, requests)),
-      connection: {},
-    });
+    const app = createApp(recordCalls(cluster, requests));
     try {
-      await app.add('a');
-      await app.queue.setGlobalConcurrency(7);
+      await nodes.result(app.add('a'));
+      await nodes.result(app.queue.setGlobalConcurrency(7));
       requests.length = 0;
-      await run(app.queue, requests);
+      await nodes.result(run(app.queue, requests));
     } finally {
-      await app.close();
+      await nodes.result(app.close());
     }
   }
 
@@ -220,12 +232,12 @@ describe('the requests of the BullMQ backend', () => {
 
   for (const [method, call] of Object.entries(JOB_CHANGES))
     it(`are one command for ${method}()`, async () => {
-      expect(await listRequests(method, call)).to.deep.equal(['command']);
+      expect(await nodes.result(listRequests(method, call))).to.deep.equal(['command']);
     });
 
   for (const [count, calls] of Object.entries(OTHER_CALLS_BY_COUNT))
     for (const [method, call] of Object.entries(calls))
       it(`are ${count} for ${method}()`, async () => {
-        expect(await listRequests(method, call)).to.have.length(Number(count));
+        expect(await nodes.result(listRequests(method, call))).to.have.length(Number(count));
       });
 });
