@@ -1,6 +1,6 @@
 /**
  * `npm run simulate`: runs seeds of the simulated cluster and reports the results. Exits with 1 if an invariant was
- * violated, or if over a fifth of a workload's seeds are inconclusive.
+ * violated, or if too many of a workload's seeds are inconclusive.
  */
 import { availableParallelism } from 'node:os';
 import { Command, Option } from 'commander';
@@ -10,7 +10,7 @@ import type { FaultName } from './faults/cluster-faults.js';
 import { WORKLOAD_NAMES, type WorkloadName } from './seeds/seed-config.js';
 import { runSeeds } from './seeds/seed-pool.js';
 import { generateSeedConfig, runSeed, SeedFailure } from './seeds/seed-run.js';
-import { formatTotals, hasTooManyInconclusive, SeedTally, sumTotals } from './seeds/tally.js';
+import { formatTotals, maxInconclusive, SeedTally, sumTotals } from './seeds/tally.js';
 
 interface SimulateOptions {
   readonly first: number;
@@ -112,9 +112,10 @@ async function runSeedRange(): Promise<void> {
   });
   for (const [work, { totals }] of tallyByWorkload) {
     if (options.eachWork) console.log(`${work}: ${formatTotals(totals)[0]}`);
-    if (!hasTooManyInconclusive(totals)) continue;
+    const maximum = maxInconclusive(totals.seeds);
+    if (totals.void <= maximum) continue;
     const subject = `${totals.void} of ${totals.seeds} seeds${work ? ` of ${work}` : ''}`;
-    console.error(`error: ${subject} are inconclusive (maximum: a fifth); make the workload complete more calls`);
+    console.error(`error: ${subject} are inconclusive (maximum: ${maximum}); make the workload complete more calls`);
     process.exitCode = 1;
   }
   const totals = sumTotals([...tallyByWorkload.values()].map((tally) => tally.totals));

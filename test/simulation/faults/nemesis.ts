@@ -13,7 +13,6 @@ const RESTART_DELAY_MS_MAX = 2000;
 /** Number of successful syncs after a misdirected write until a gap in the log makes it detectable. */
 const MISDIRECT_DETECTION_SYNCS = 2;
 
-const SLOW_INTERVAL_MS = 1500;
 /** Each scheduled fault follows a gap for client calls, and then lasts long enough for an election. */
 const SCHEDULED_GAP_MS = 1000;
 const SCHEDULED_DURATION_MS = 1500;
@@ -52,9 +51,9 @@ export class Nemesis {
     if (this.#context.config.faults.length > 0) this.#scheduleNextFault();
   }
 
-  /** Lets the cluster recover between further faults. Under the densest faults, it is almost never available. */
-  slowDown(): void {
-    this.#interval_ms_min = SLOW_INTERVAL_MS;
+  /** Sets the minimum mean time between faults. Under the densest faults, a cluster is almost never available. */
+  slowDown(interval_ms_min: number): void {
+    this.#interval_ms_min = interval_ms_min;
   }
 
   /** Freezes the current faults: none starts or ends after this call. */

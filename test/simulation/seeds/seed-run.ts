@@ -90,8 +90,16 @@ const FAULT_PHASES = {
   short: { duration_ms_min: 6000, duration_ms_max: 30_000, attempted_min: 200, succeeded_min: 60 },
 } as const;
 type RunLength = keyof typeof FAULT_PHASES;
-/** A seed is behind if it still has too few calls after this multiple of the fault phase's `duration_ms_min`. */
-const CATCH_UP_FACTOR = 2;
+/**
+ * The steps that let a seed catch up, in order. A step begins if the seed still has too few calls after `factor` times
+ * the fault phase's `duration_ms_min`. A network can prevent progress without any other fault, if it loses many frames
+ * or delays them for as long as the election timeout.
+ */
+const CATCH_UP_STEPS = [
+  { factor: 2, faultInterval_ms_min: 1500, healsNetwork: false },
+  { factor: 3, faultInterval_ms_min: 3000, healsNetwork: true },
+  { factor: 4, faultInterval_ms_min: 6000, healsNetwork: true },
+] as const;
 /**
  * Timeout for each step of recovery (election, serving, convergence), in ms. It is long because a node that has missed
  * everything may catch up in small appends.
@@ -107,7 +115,7 @@ const STEP_DOWN_MS_MAX = 2500;
 /** Period during which a healthy cluster must not start a new term, in ms. */
 const STABLE_TERM_MS = 5000;
 const OVERNIGHT_OUTAGE_MS = 8 * 3_600_000;
-/** One-way network delay outside the fault phase, in ms. It is short enough for the election timeout of any seed. */
+/** One-way delay of a healed network, in ms. It is short enough for the election timeout of any seed. */
 const SHORT_NETWORK_DELAY = { min: 0.1, spread: 3 };
 /** Interval between checks of whether clients have made enough calls, in ms. */
 const POLL_INTERVAL_MS = 500;
@@ -234,6 +242,8 @@ export interface SeedOptions {
   readonly schedule?: readonly FaultName[];
   /** The length of the fault phase. Default: 'normal'. */
   readonly length?: RunLength;
+  /** Replaces parts of the seed's configuration. No command line repeats such a run. */
+  readonly overrides?: Partial<SeedConfig>;
   /** Receives the cluster before any node has started. */
   readonly onCreated?: (cluster: SimulatedCluster) => void;
 }
@@ -260,9 +270,9 @@ export function formatSeedCommand(
 export async function runSeed(
   seed: number,
   work?: WorkloadName,
-  { length = 'normal', schedule = [], onCreated }: SeedOptions = {},
+  { length = 'normal', schedule = [], overrides, onCreated }: SeedOptions = {},
 ): Promise<SeedResult> {
-  const drawn = generateSeedConfig(seed, work);
+  const drawn = { ...generateSeedConfig(seed, work), ...overrides };
   const config = { ...drawn, scheduledFaults: [...drawn.scheduledFaults, ...schedule] };
   const cluster = new SimulatedCluster(seed, { ...config, verifyWaits_ms: SEEDED_VERIFY_WAITS_MS });
   if (config.wrongClockError_ms !== undefined) cluster.machine(config.astray).clockError_ms = config.wrongClockError_ms;
@@ -360,17 +370,20 @@ class SeedRun {
     network.splitProbability = this.#config.writeSplitProbability;
     network.frameFaults = this.#config.frameFaults;
     const startedAt = time.now();
-    const { calls, catchUpConcurrency_max } = this.#workload;
+    const { calls } = this.#workload;
     const { duration_ms_min, duration_ms_max, attempted_min, succeeded_min } = FAULT_PHASES[length];
     const isConclusive = () => calls.attempted >= attempted_min && calls.succeeded >= succeeded_min;
     runner.start();
     this.#nemesis.start();
     const earliestEnd =
       startedAt + Math.max(duration_ms_min, this.#nemesis.schedule_ms, this.#config.faultPhase_ms ?? 0);
+    let stepCount = 0;
     while (time.now() < earliestEnd || (!isConclusive() && time.now() < startedAt + duration_ms_max)) {
-      if (catchUpConcurrency_max !== undefined && time.now() >= startedAt + CATCH_UP_FACTOR * duration_ms_min) {
-        runner.setConcurrency(catchUpConcurrency_max);
-        this.#nemesis.slowDown();
+      const step = CATCH_UP_STEPS[stepCount];
+      if (step !== undefined && time.now() >= Math.max(earliestEnd, startedAt + step.factor * duration_ms_min)) {
+        cluster.note(`catch-up step ${++stepCount}: ${calls.succeeded} of ${calls.attempted} commands have succeeded`);
+        cluster.count(`catch-up step ${stepCount}`);
+        this.#catchUp(step);
       }
       await cluster.advance(POLL_INTERVAL_MS);
       // Reading `inFlightCount` throws any invariant violation that a client has detected.
@@ -378,6 +391,15 @@ class SeedRun {
     }
     this.#nemesis.stop();
     return isConclusive();
+  }
+
+  #catchUp({ faultInterval_ms_min, healsNetwork }: (typeof CATCH_UP_STEPS)[number]): void {
+    const { concurrency_max, catchUpConcurrency_max = concurrency_max } = this.#workload;
+    this.#runner.setConcurrency(catchUpConcurrency_max);
+    this.#nemesis.slowDown(faultInterval_ms_min);
+    if (!healsNetwork) return;
+    this.#cluster.network.frameFaults = null;
+    this.#cluster.network.delay_ms = SHORT_NETWORK_DELAY;
   }
 
   // Heals a minimal quorum. The other nodes stay down or are isolated.

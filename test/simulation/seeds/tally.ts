@@ -4,7 +4,11 @@ import type { SeedOutcome } from './seed-pool.js';
 
 const MS_PER_HOUR = 3_600_000;
 
-const INCONCLUSIVE_SHARE_MAX = 1 / 5;
+/** A run tolerates this share of inconclusive seeds, and a few more by chance. */
+const INCONCLUSIVE_SHARE_MAX = 1 / 50;
+const INCONCLUSIVE_BY_CHANCE_MAX = 2;
+/** Keeps a run of very few seeds from passing although most of them prove nothing. */
+const SMALL_RUN_SHARE_MAX = 1 / 5;
 
 /** Totals of a set of seeds. Inconclusive (`void`) and failed seeds are counted, but excluded from the other sums. */
 export interface SeedTotals {
@@ -51,9 +55,9 @@ export class SeedTally {
   }
 }
 
-/** True if over a fifth of the seeds are inconclusive. The run then proves too little about their workload. */
-export function hasTooManyInconclusive(totals: Pick<SeedTotals, 'seeds' | 'void'>): boolean {
-  return totals.void / totals.seeds > INCONCLUSIVE_SHARE_MAX;
+/** Returns how many of a workload's seeds can be inconclusive. With more, the run proves too little about it. */
+export function maxInconclusive(seeds: number): number {
+  return Math.floor(Math.min(seeds * SMALL_RUN_SHARE_MAX, seeds * INCONCLUSIVE_SHARE_MAX + INCONCLUSIVE_BY_CHANCE_MAX));
 }
 
 /** Adds up the totals of several runs. */
