@@ -12,7 +12,7 @@ import { FencingTokens } from '../engine/fences.js';
 import { CANCELLED, type LaneLimits, Lanes } from '../engine/lanes.js';
 import { decodeEntry, type InternalEntry, type Revocation } from '../engine/log-entries.js';
 import { OperationDispatcher } from '../engine/operation-dispatcher.js';
-import { RULES_V4, RULES_V6, RULES_V8, RULES_V9, StateMachineRules } from '../engine/rules.js';
+import { RULES_V4, RULES_V6, RULES_V9, StateMachineRules } from '../engine/rules.js';
 import {
   type CacheNotice,
   type CacheNotices,
@@ -509,7 +509,7 @@ export class GroupMachine {
       if (reason !== undefined) return reason;
       lane = this.#lanes.create(session);
     }
-    if (readsChunks && at.rulesVersion >= RULES_V8) this.#chunkReaders?.put(session, 0);
+    if (readsChunks) this.#chunkReaders?.put(session, 0);
     const freesSpace =
       operation === LANE_VOID_OPERATION ||
       operation === LANE_CONFIRM_OPERATION ||

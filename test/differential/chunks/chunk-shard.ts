@@ -27,7 +27,7 @@ export class ChunkShard {
     this.pair = new ReplicaPair('s0', { work_rows_max: 5, queue: { ...QUEUE_LIMITS, ...limits } });
     this.pair.rulesVersion = rules;
     this.#clients = new SimulatedClients(this.pair, () => {});
-    this.#clients.readsChunks = (session) => session !== RELEASED_CLIENT;
+    this.#clients.readsChunks = (session) => this.pair.rulesVersion >= RULES_V8 && session !== RELEASED_CLIENT;
     for (let i = 0; i < RELEASED_CLIENT; i++) this.#clients.openSession();
     this.propose(encodeTimestampEntry(NOW, false));
   }
