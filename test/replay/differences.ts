@@ -50,7 +50,7 @@ function describeLimits({ limits }: RecordedRun): string[] {
   return lowered.length === 0 ? [] : [`lowered limits: ${lowered.join(', ')}`];
 }
 
-function describeStep(step: Step): string {
+export function describeStep(step: Step): string {
   if (step.kind === 'restore') return `restore of ${step.rows.length} rows`;
   if (step.kind === 'read') return `read at ${step.time} ms: ${describeRequest({ ...step, body: step.bytes })}`;
   const entry = decodeEntry(step.bytes);
@@ -66,7 +66,7 @@ function describeRequest({ operation, name, body }: Pick<Envelope, 'operation' |
   return `${findOperation(operation)?.name ?? `operation ${operation}`} ${formatValue(name)} ${formatBytes(body)}`;
 }
 
-function describeResponses({ outcome, settled, ended, notices }: Responses): string[] {
+export function describeResponses({ outcome, settled, ended, notices }: Responses): string[] {
   return [
     `actual response: ${outcome === undefined ? 'none' : describeOutcome(outcome)}`,
     ...settled.map(({ session, lane, outcome }) => `settles command ${session}.${lane}: ${describeOutcome(outcome)}`),

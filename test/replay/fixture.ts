@@ -67,33 +67,47 @@ export interface Fixture {
 
 const DIRECTORY = join(projectRoot(), 'test/golden/replay');
 const EXTENSION = '.json.br';
+const DIRECTED = 'directed';
 
-export function fixturePathOf(release: string): string {
-  return join(DIRECTORY, release + EXTENSION);
+/** `name` is the version of a release, or the name of a directed fixture. */
+export function fixturePathOf(name: string): string {
+  return join(DIRECTORY, name + EXTENSION);
+}
+
+export function directedFixtureOf({ release, name }: { readonly release: string; readonly name: string }): string {
+  return `${DIRECTED}/${release}-${name}`;
+}
+
+export function listDirectedFixtures(): string[] {
+  return listFixturesIn(join(DIRECTORY, DIRECTED)).map((name) => `${DIRECTED}/${name}`);
 }
 
 /** Returns the versions of the releases that have a fixture, oldest first. */
 export function listRecordedReleases(): string[] {
-  return readdirSync(DIRECTORY)
+  return listFixturesIn(DIRECTORY);
+}
+
+function listFixturesIn(directory: string): string[] {
+  return readdirSync(directory)
     .filter((name) => name.endsWith(EXTENSION))
     .map((name) => basename(name, EXTENSION))
     .sort((a, b) => a.localeCompare(b, 'en', { numeric: true }));
 }
 
 /** The fixture is JSON, so that reading it does not depend on the codec under test. Binary values are hex strings. */
-export function readFixture(release: string): Fixture {
-  const stored: StoredFixture = JSON.parse(brotliDecompressSync(readFileSync(fixturePathOf(release))).toString());
+export function readFixture(name: string): Fixture {
+  const stored: StoredFixture = JSON.parse(brotliDecompressSync(readFileSync(fixturePathOf(name))).toString());
   return { ...stored, runs: stored.runs.map((run) => ({ ...run, steps: run.steps.map(unpackStep) })) };
 }
 
-/** @throws if the release already has a fixture */
-export function writeFixture(release: string, fixture: Fixture): void {
+/** @throws if the fixture exists */
+export function writeFixture(name: string, fixture: Fixture): void {
   const stored: StoredFixture = {
     ...fixture,
     runs: fixture.runs.map((run) => ({ ...run, steps: run.steps.map(packStep) })),
   };
   const params = { [constants.BROTLI_PARAM_QUALITY]: 9, [constants.BROTLI_PARAM_LGWIN]: 24 };
-  writeFileSync(fixturePathOf(release), brotliCompressSync(JSON.stringify(stored), { params }), { flag: 'wx' });
+  writeFileSync(fixturePathOf(name), brotliCompressSync(JSON.stringify(stored), { params }), { flag: 'wx' });
 }
 
 type StoredStep =

@@ -3,7 +3,7 @@ import { listRecordedReleases } from './fixture.js';
 import { describeReplay, testCoverageAndLimits } from './suite.js';
 
 describeReplay(
-  'the golden replay',
+  'the golden replay of release',
   listRecordedReleases().slice(-1),
   ({ runs, quickRunCount }) => runs.slice(0, quickRunCount),
   testCoverageAndLimits,

@@ -15,6 +15,10 @@ import { DEFAULT_LIMITS, type LimitValuesByName, toMachineLimits } from './limit
 /** Everything that one step sends to clients and caches. */
 export type Responses = Omit<ApplyResult, 'session' | 'lane'>;
 
+type Replica = Pick<TestReplica, 'machine' | 'apply' | 'rows'>;
+/** The `TestReplica` of this build or of an earlier release. */
+export type ReplicaClass = new (...args: ConstructorParameters<typeof TestReplica>) => Replica;
+
 /** The fixture has a hash for each step, so hashes are short. A changed response goes unnoticed once in 2^32 times. */
 const HASH_HEX_LENGTH = 8;
 /** Rows are also hashed during a run, because a later step can delete a wrong row. */
@@ -25,12 +29,14 @@ export class Replayer {
   readonly successes = new Set<string>();
   readonly #group: string;
   readonly #limits: MachineLimits;
-  #replica: TestReplica;
+  readonly #Replica: ReplicaClass;
+  #replica: Replica;
 
-  constructor({ group, limits }: Run, defaultLimits: LimitValuesByName) {
+  constructor({ group, limits }: Run, defaultLimits: LimitValuesByName, Replica: ReplicaClass = TestReplica) {
     this.#group = group;
     this.#limits = toMachineLimits({ ...defaultLimits, ...limits });
-    this.#replica = new TestReplica(group, this.#limits);
+    this.#Replica = Replica;
+    this.#replica = new Replica(group, this.#limits);
   }
 
   /** Each entry has its recorded version, so the state machine never switches to rules newer than the recording. */
@@ -39,7 +45,7 @@ export class Replayer {
     const { machine } = this.#replica;
     switch (step.kind) {
       case 'restore':
-        this.#replica = new TestReplica(this.#group, this.#limits, step.rows, step.time);
+        this.#replica = new this.#Replica(this.#group, this.#limits, step.rows, step.time);
         return none;
       case 'read': {
         const outcome = machine.read(step.operation, step.bytes, step.name, step.time);
@@ -74,8 +80,7 @@ export class Replayer {
 }
 
 /** Replays a run, and returns the hashes that a fixture stores with it. */
-export function hashRun(run: Run): RunHashes {
-  const replayer = new Replayer(run, DEFAULT_LIMITS);
+export function hashRun(run: Run, replayer = new Replayer(run, DEFAULT_LIMITS)): RunHashes {
   const tables: RunHashes['tables'][number][] = [];
   const responses = run.steps.map((step, i) => {
     const hash = hashResponses(replayer.apply(step));

@@ -1,7 +1,7 @@
 /** Registers the tests that replay a part of each release's fixture. */
 import { expect } from 'chai';
 import { findDifference } from './differences.js';
-import { type Fixture, type RecordedRun, readFixture } from './fixture.js';
+import { type Fixture, listRecordedReleases, type RecordedRun, readFixture } from './fixture.js';
 import { DEFAULT_LIMITS } from './limits.js';
 import { findMissingSuccesses, Replayer } from './replayer.js';
 
@@ -13,23 +13,23 @@ export interface ReplayResult {
   readonly successes: ReadonlySet<string>;
 }
 
-/** `addTests` can register further tests for each release, which get the result of the replay. */
+/** `addTests` can register further tests for each fixture, which get the result of the replay. */
 export function describeReplay(
   title: string,
-  releases: readonly string[],
+  fixtureNames: readonly string[],
   selectRuns: (fixture: Fixture) => readonly RecordedRun[],
   addTests: (getResult: () => ReplayResult) => void = () => {},
 ): void {
-  if (releases.length === 0) throw new Error('test/golden/replay has no fixture');
-  for (const release of releases)
-    describe(`${title} of release ${release}`, () => {
+  if (fixtureNames.length === 0) throw new Error('test/golden/replay has no fixture');
+  for (const name of fixtureNames)
+    describe(`${title} ${name}`, () => {
       let fixture: Fixture;
       const differences: string[] = [];
       const successes = new Set<string>();
 
       before(function () {
         this.timeout(600_000);
-        fixture = readFixture(release);
+        fixture = readFixture(name);
         // Rejected values throw thousands of errors, whose stacks are slow to collect and source-map.
         const { stackTraceLimit } = Error;
         Error.stackTraceLimit = 0;
@@ -49,12 +49,21 @@ export function describeReplay(
         const { length } = selectRuns(fixture);
         expect(length, 'replayed runs').to.be.above(0);
         if (differences.length === 0) return;
-        const summary = `${differences.length} of ${length} runs differ from release ${release} (see test/golden/replay/README.md); the first ones are:`;
+        const summary = `${differences.length} of ${length} runs differ from the fixture ${name} (see test/golden/replay/README.md); the first ones are:`;
         expect.fail([summary, ...differences.slice(0, REPORTED_RUNS_MAX)].join('\n'));
       });
 
       addTests(() => ({ fixture, successes }));
     });
+}
+
+/** Replays the runs of a release that `replay.test.ts` leaves out. */
+export function describeReleaseReplay(release: string): void {
+  if (release === listRecordedReleases().at(-1))
+    describeReplay('the rest of the golden replay of release', [release], ({ runs, quickRunCount }) =>
+      runs.slice(quickRunCount),
+    );
+  else describeReplay('the golden replay of release', [release], ({ runs }) => runs, testCoverageAndLimits);
 }
 
 export function testCoverageAndLimits(getResult: () => ReplayResult): void {

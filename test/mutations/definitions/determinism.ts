@@ -115,7 +115,7 @@ export const DETERMINISM_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/replay/replay.ci.test.ts',
+      file: 'test/replay/releases/0.4.0.ci.test.ts',
       title: 'returns the recorded responses and stores the recorded rows',
     },
   },
