@@ -7,7 +7,11 @@ import { printOmissions } from './support/omitted-tests.js';
 /** A simulation is limited by its number of events. This timeout only ends a test that hangs outside a simulation. */
 const SIMULATION_HANG_MS = 1_800_000;
 
+/** The tests that must use the newest rules of the state machines, unless their title names older ones. */
+const SERVICE_TESTS = /\/test\/unit\/node\/(services|state-machine|engine)\//;
+
 const collectedErrors = new Set<unknown>();
+let endRulesCheck: (() => void) | undefined;
 
 // The compiler already rejects misspelled assertions. Chai's proxies, which do the same, cost 10 % of the unit test
 // time.
@@ -37,10 +41,16 @@ export const mochaHooks = {
   beforeAll(): void {
     process.on('unhandledRejection', (reason) => collectedErrors.add(reason));
   },
-  beforeEach(this: Mocha.Context): void {
+  async beforeEach(this: Mocha.Context): Promise<void> {
     if (this.currentTest?.file?.includes('/test/simulation/')) this.currentTest.timeout(SIMULATION_HANG_MS);
+    if (this.currentTest === undefined || !SERVICE_TESTS.test(this.currentTest.file ?? '')) return;
+    // Other tests need not load the state machine.
+    const { requireNewestRules } = await import('./support/services/rules-check.js');
+    endRulesCheck = requireNewestRules(this.currentTest.fullTitle());
   },
   async afterEach(): Promise<void> {
+    endRulesCheck?.();
+    endRulesCheck = undefined;
     await nextLoopIteration();
     throwCollectedError();
   },

@@ -23,9 +23,7 @@ export const DETERMINISM_MUTATIONS: readonly Mutation[] = [
     description:
       'The rate limiter reads a clock that is not stored in any row, so a restarted replica delivers different jobs.',
     source: BUG_SOURCE,
-    caughtBy: regressionTest(
-      'uses the time of the log entry under the v4 rules, whether or not the replica was restarted',
-    ),
+    caughtBy: regressionTest('uses the time of the log entry, whether or not the replica was restarted'),
     edits: [
       {
         file: 'node/services/queues/lifecycle/message-lifecycle.ts',
@@ -55,8 +53,7 @@ export const DETERMINISM_MUTATIONS: readonly Mutation[] = [
     source: BUG_SOURCE,
     caughtBy: {
       file: 'test/unit/node/services/queues/jobs/job-event-limits.test.ts',
-      title:
-        'returns more than 1,000 events per response only before the v4 rules, and only if the response can be encoded',
+      title: 'returns more than 1,000 events per response only before rules 4, and only if the response can be encoded',
     },
     edits: [
       {
@@ -70,7 +67,7 @@ export const DETERMINISM_MUTATIONS: readonly Mutation[] = [
     name: 'priority-above-nine-unreadable',
     description: 'A message that a schedule produced with priority 10 is stored in a row that no node can load.',
     source: BUG_SOURCE,
-    caughtBy: regressionTest('keeps its messages across a restart, and delivers them under the v4 rules'),
+    caughtBy: regressionTest('keeps its messages across a restart, and delivers them after the rules switch'),
     edits: [
       {
         file: 'node/services/messages/message-queue.ts',
@@ -97,7 +94,7 @@ export const DETERMINISM_MUTATIONS: readonly Mutation[] = [
     name: 'huge-key-version-unreadable',
     description: 'A write to a key with the highest version is stored in a row that no node can load.',
     source: BUG_SOURCE,
-    caughtBy: regressionTest('loads if the key has a value, and increments its version again under the v4 rules'),
+    caughtBy: regressionTest('loads if the key has a value, and increments its version again after the rules switch'),
     edits: [
       { file: 'node/services/cache/rows.ts', before: 'Number.isInteger(value)', after: 'Number.isSafeInteger(value)' },
     ],

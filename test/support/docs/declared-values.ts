@@ -6,7 +6,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join, parse } from 'node:path';
 import { createContext, runInContext } from 'node:vm';
-import { RULES_V7 } from '../../../node/engine/rules.js';
+import { NEWEST_ENTRY_VERSION } from '../../../node/raft/entry-batch.js';
 import { ScaledLimits } from '../../../node/state-machine/scaled-limits.js';
 import { AMPLE_BUFFER_LIMITS } from '../../../protocol/config/buffer-limits.js';
 import { ALL_SETTINGS } from '../../../protocol/config/settings.js';
@@ -21,7 +21,7 @@ import { BATCH_LIMITS } from '../../../tui/tools/batch/limits.js';
 import { projectRoot } from '../../mutations/project-files.js';
 
 const shardLimits = new ScaledLimits(SHARDS_DEFAULT);
-shardLimits.setRulesVersion(RULES_V7);
+shardLimits.setRulesVersion(NEWEST_ENTRY_VERSION);
 
 /** The limits of a cluster with the default number of shards, and the defaults of node and queue settings. */
 const DECLARED = createContext({

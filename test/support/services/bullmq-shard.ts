@@ -1,6 +1,6 @@
 /** Two replicas of a shard, with helpers for the BullMQ operations. Each log entry must keep to the work budget. */
 import { encodeSweepEntry, encodeTickEntry, encodeTimestampEntry } from '../../../node/engine/log-entries.js';
-import { RULES_V7 } from '../../../node/engine/rules.js';
+import { NEWEST_ENTRY_VERSION } from '../../../node/raft/entry-batch.js';
 import type { MachineLimits } from '../../../node/state-machine/create-machines.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../../protocol/schema/operations.js';
 import { fromPairs } from '../../../protocol/schema/primitives/named-values.js';
@@ -17,7 +17,7 @@ export class BullMQShard {
   readonly pair: ReplicaPair;
   readonly #clients: SimulatedClients;
 
-  constructor(limits: MachineLimits = {}, rulesVersion: number = RULES_V7) {
+  constructor(limits: MachineLimits = {}, rulesVersion = NEWEST_ENTRY_VERSION) {
     this.pair = new ReplicaPair('s0', limits);
     this.pair.rulesVersion = rulesVersion;
     this.#clients = new SimulatedClients(this.pair, () => {});

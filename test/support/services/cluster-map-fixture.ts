@@ -10,6 +10,7 @@ import {
   type JoiningNode,
   type ShardMove,
 } from '../../../node/engine/log-entries.js';
+import { NEWEST_ENTRY_VERSION } from '../../../node/raft/entry-batch.js';
 import type { MachineLimits } from '../../../node/state-machine/create-machines.js';
 import { type CommandHandle, LockGroup, type LockSession } from './lock-fixture.js';
 
@@ -26,8 +27,8 @@ export class ClusterMapFixture {
   readonly group: LockGroup;
   readonly client: LockSession;
 
-  constructor(limits: MachineLimits = {}) {
-    this.group = new LockGroup({}, limits);
+  constructor(limits: MachineLimits = {}, version = NEWEST_ENTRY_VERSION) {
+    this.group = new LockGroup({}, limits, version);
     this.client = this.group.openSession();
   }
 

@@ -254,7 +254,7 @@ export const SCENARIOS: Record<string, Scenario> = {
       group.run(session, 'queue.add', [[[VALUE, i % 20 === 0 ? [['group', `g${i}`]] : []]]], 'q');
       group.run(session, 'queue.consume', [1, 0, 60_000, false], 'q');
       // The session keeps the message group of a removed job.
-      if (i % 20 === 0) group.run(session, 'queue.remove', [i], 'q');
+      if (i % 20 === 0) group.run(session, 'queue.discard', [i], 'q');
     },
     (group, session) => {
       const { messages, groupHolds } = lifecycleOf(group);

@@ -1,5 +1,6 @@
 /** Fixture for file metadata tests: the coordination group `c` of a three-node cluster, with one client session. */
 import { createHash } from 'node:crypto';
+import { NEWEST_ENTRY_VERSION } from '../../../node/raft/entry-batch.js';
 import type { FileService } from '../../../node/services/files/file-service.js';
 import type { MachineLimits } from '../../../node/state-machine/create-machines.js';
 import { toVersionCondition } from '../../../protocol/client/session/arguments.js';
@@ -35,10 +36,8 @@ export class FileGroup {
   readonly map: ClusterMapFixture;
   readonly #client;
 
-  /** `version` is the format version of the log entries. By default the oldest rules apply. */
-  constructor(limits: MachineLimits = {}, version?: number) {
-    this.map = new ClusterMapFixture(limits).bootstrap();
-    this.map.group.replica.version = version;
+  constructor(limits: MachineLimits = {}, version = NEWEST_ENTRY_VERSION) {
+    this.map = new ClusterMapFixture(limits, version).bootstrap();
     this.#client = this.map.group.openSession();
   }
 

@@ -4,6 +4,7 @@ import { decodeIdBitmap, hasIdBitmap } from '../../../protocol/schema/job-ids.js
 import type { ResultOf } from '../../../protocol/schema/operations.js';
 import type { JobOptionValues } from '../../../protocol/schema/services/queues/job-options.js';
 import type { JobEventKind } from '../../../protocol/schema/services/queues/queue-model.js';
+import { readEvents } from './queue-shard-fixture.js';
 import type { TestReplica } from './test-replica.js';
 
 const FINAL_EVENTS: readonly JobEventKind[] = ['completed', 'removed', 'purged', 'expired', 'replaced'];
@@ -133,7 +134,7 @@ export class JobLedger {
     const events: (readonly [TrackedJob, JobEventKind])[] = [];
     const deaths: (readonly [TrackedJob, string])[] = [];
     for (const [queue, after] of this.#lastEventByQueue) {
-      const [last, , rows] = this.#replica.query('queue.events', [after], queue) as ResultOf<'queue.events'>;
+      const [last, , rows] = readEvents(this.#replica, after, queue);
       this.#lastEventByQueue.set(queue, last);
       for (const [firstId, event, , value] of rows)
         for (const id of hasIdBitmap(event, value) ? decodeIdBitmap(firstId, value) : [firstId]) {

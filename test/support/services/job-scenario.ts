@@ -1,5 +1,6 @@
 /** Gives each job of one shard a random combination of all options, applies random operations, and drains the shard. */
 import { RULES_V5 } from '../../../node/engine/rules.js';
+import { NEWEST_ENTRY_VERSION } from '../../../node/raft/entry-batch.js';
 import { ShardQueueService } from '../../../node/services/queues/queues.js';
 import type { ApplyResult } from '../../../node/state-machine/group-machine.js';
 import { encode } from '../../../protocol/encoding/codec.js';
@@ -69,14 +70,14 @@ export interface ScenarioReport {
   readonly coverage: ReadonlySet<string>;
 }
 
-export function runJobScenario(seed: number, rulesVersion: number): ScenarioReport {
+export function runJobScenario(seed: number, rulesVersion = NEWEST_ENTRY_VERSION): ScenarioReport {
   return new JobScenario(seed, rulesVersion).run();
 }
 
 class JobScenario {
-  readonly #shard = createQueueShard({ moves_per_command_max: PAGE_JOBS });
+  readonly #shard: ReturnType<typeof createQueueShard>;
   readonly #queueChecker = new QueueInvariantChecker();
-  readonly #ledger = new JobLedger(this.#shard.replica, QUEUES);
+  readonly #ledger: JobLedger;
   readonly #random: RandomChoices;
   readonly #isCurrent: boolean;
   readonly #coverage = new Set<string>();
@@ -92,7 +93,8 @@ class JobScenario {
   constructor(seed: number, rulesVersion: number) {
     this.#random = new RandomChoices(seed);
     this.#isCurrent = rulesVersion >= RULES_V5;
-    this.#shard.switchRules(rulesVersion);
+    this.#shard = createQueueShard({ moves_per_command_max: PAGE_JOBS }, rulesVersion);
+    this.#ledger = new JobLedger(this.#shard.replica, QUEUES);
     this.#limitPartitions(PARTITION_CONCURRENCY, 4);
     for (const queue of QUEUES)
       this.#shard.ask(
@@ -405,6 +407,7 @@ class JobScenario {
     }
     for (const job of this.#ledger.unfinished)
       this.#ledger.violate('drain', job, `stays ${this.#ledger.inspect(job).state}`);
+    for (const queue of this.#isCurrent ? QUEUES : []) Array.from(this.#purge(queue, 'all'));
     for (const queue of QUEUES)
       this.#shard.ask(
         PRODUCER,
@@ -418,7 +421,6 @@ class JobScenario {
         ],
         queue,
       );
-    for (const queue of this.#isCurrent ? QUEUES : []) Array.from(this.#purge(queue, 'all'));
     this.#limitPartitions(0, 0);
     // Only a new deduplication ID removes expired ones, and cancelling its job removes that one too.
     for (const _ of this.#ledger.jobs.filter(({ options }) => options.dedup)) {

@@ -1,5 +1,6 @@
 /** A shard with helpers for named options, listings and events, all on the queue `jobs`. */
-import { RULES_V7 } from '../../../node/engine/rules.js';
+
+import { NEWEST_ENTRY_VERSION } from '../../../node/raft/entry-batch.js';
 import type { QueueLimits } from '../../../node/services/queues/core/limits.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../../protocol/schema/operations.js';
@@ -14,9 +15,9 @@ type Fields<N extends 'queue.jobs' | 'queue.follow' | 'queue.clean'> = ValuesByN
 export function createKeyedShard(
   settings: QueueSettingsChange = {},
   limits: Partial<QueueLimits> = {},
-  rules = RULES_V7,
+  rules = NEWEST_ENTRY_VERSION,
 ) {
-  const shard = createQueueShard(limits);
+  const shard = createQueueShard(limits, rules);
   const send = <N extends OperationName>(name: N, argument: ArgumentOf<N>) => shard.ask(PRODUCER, name, argument);
   const read = <N extends OperationName>(name: N, argument: ArgumentOf<N>) =>
     shard.replica.query(name, argument, 'jobs') as ResultOf<N>;
@@ -30,7 +31,6 @@ export function createKeyedShard(
     return [id, delivery] as const;
   };
   const listPage = (fields: Fields<'queue.jobs'>) => fromPairs(read('queue.jobs', toPairs(fields)));
-  shard.switchRules(rules);
   configure(settings);
   return {
     ...shard,

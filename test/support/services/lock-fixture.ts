@@ -5,6 +5,7 @@
 import { encodeCommandEntry, encodeExpireEntry, encodeTimestampEntry } from '../../../node/engine/log-entries.js';
 import type { Outcome } from '../../../node/engine/service.js';
 import { Tables } from '../../../node/engine/tables/tables.js';
+import { NEWEST_ENTRY_VERSION } from '../../../node/raft/entry-batch.js';
 import { LOCK_LIMITS, type LockLimits } from '../../../node/services/locks/model.js';
 import {
   type CoordinationMachine,
@@ -46,13 +47,13 @@ export class LockGroup {
   /** The keys of `settled`, in the order in which the commands settled. */
   readonly settleOrder: string[] = [];
 
-  constructor(limits: Partial<LockLimits> = {}, machineLimits: MachineLimits = {}) {
+  constructor(limits: Partial<LockLimits> = {}, machineLimits: MachineLimits = {}, version = NEWEST_ENTRY_VERSION) {
     this.tables = new Tables();
     this.coordination = createCoordinationMachine(this.tables, {
       locks: { ...LOCK_LIMITS, ...limits },
       ...machineLimits,
     });
-    this.replica = new TestReplica(this.coordination.machine);
+    this.replica = new TestReplica(this.coordination.machine, version);
   }
 
   get locks() {
@@ -110,8 +111,13 @@ export class LockGroup {
 }
 
 /** Creates a coordination group with three sessions. */
-export function createThreeSessions(): { group: LockGroup; a: LockSession; b: LockSession; c: LockSession } {
-  const group = new LockGroup();
+export function createThreeSessions(version = NEWEST_ENTRY_VERSION): {
+  group: LockGroup;
+  a: LockSession;
+  b: LockSession;
+  c: LockSession;
+} {
+  const group = new LockGroup({}, {}, version);
   return { group, a: group.openSession('anna'), b: group.openSession('bert'), c: group.openSession('cleo') };
 }
 

@@ -13,7 +13,7 @@ import { createCoordinationMachine } from '../../../node/state-machine/create-ma
 import type { ArgumentOf, OperationName } from '../../../protocol/schema/operations.js';
 import { testMember } from './cluster-map-fixture.js';
 import { openSessionEntry } from './entry-arbitraries.js';
-import { commandEnvelope } from './test-replica.js';
+import { commandEnvelope, positionAt, startMachine } from './test-replica.js';
 
 const anyNodeId = fc.constantFrom('n1', 'n2', 'n3', 'n4', 'n5');
 const anyShard = fc.constantFrom('s0', 's1', 's2');
@@ -39,11 +39,12 @@ export const anyMapSteps = fc.array(anyMapStep, { maxLength: 120, size: 'max' })
 /** Converts steps to log entries, after an entry that opens the session for the commands. Time does not advance. */
 export function mapEntries(steps: readonly (typeof anyMapStep extends fc.Arbitrary<infer S> ? S : never)[]): Buffer[] {
   const { machine, cluster } = createCoordinationMachine();
+  startMachine(machine);
   const entries: Buffer[] = [];
   let lane = 0;
   const applyEntry = (entry: Buffer): void => {
     entries.push(entry);
-    machine.applyEntry(entry, { index: entries.length, term: 1, time: 0 });
+    machine.applyEntry(entry, positionAt(entries.length));
   };
   const command = <N extends OperationName>(name: N, argument: ArgumentOf<N>): void => {
     lane++;

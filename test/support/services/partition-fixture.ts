@@ -1,5 +1,6 @@
 /** A shard whose queue `jobs` has partitions. The body of each job is the name of its partition, or '' for none. */
-import { RULES_V7 } from '../../../node/engine/rules.js';
+
+import { NEWEST_ENTRY_VERSION } from '../../../node/raft/entry-batch.js';
 import type { QueueLimits } from '../../../node/services/queues/core/limits.js';
 import { ShardQueueService } from '../../../node/services/queues/queues.js';
 import { encode } from '../../../protocol/encoding/codec.js';
@@ -16,9 +17,9 @@ const JOBS_PER_COMMAND = 1000;
 export function createPartitionShard(
   settings: QueueSettingsChange = {},
   limits: Partial<QueueLimits> = {},
-  rulesVersion = RULES_V7,
+  rulesVersion = NEWEST_ENTRY_VERSION,
 ) {
-  const shard = createQueueShard(limits);
+  const shard = createQueueShard(limits, rulesVersion);
   const { ask, replica } = shard;
   const configure = (change: QueueSettingsChange) =>
     ask(PRODUCER, 'queue.configure', [Object.entries(change)] as never);
@@ -36,7 +37,6 @@ export function createPartitionShard(
     while (jobs.length > 0) response = ask(PRODUCER, 'queue.add', [jobs.splice(0, JOBS_PER_COMMAND)]);
     return response;
   };
-  shard.switchRules(rulesVersion);
   configure(settings);
   return {
     ...shard,

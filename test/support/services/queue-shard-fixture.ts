@@ -1,20 +1,23 @@
 /** A shard with the queue `jobs`, and helpers for the commands of producers and workers. */
-import { encodeSweepEntry, encodeTickEntry, encodeTimestampEntry } from '../../../node/engine/log-entries.js';
+import { encodeSweepEntry, encodeTimestampEntry } from '../../../node/engine/log-entries.js';
 import type { Outcome } from '../../../node/engine/service.js';
 import { Tables } from '../../../node/engine/tables/tables.js';
+import { NEWEST_ENTRY_VERSION } from '../../../node/raft/entry-batch.js';
 import { QUEUE_LIMITS, type QueueLimits } from '../../../node/services/queues/core/limits.js';
 import { createShardMachine, ServiceCounts } from '../../../node/state-machine/create-machines.js';
 import type { ApplyResult } from '../../../node/state-machine/group-machine.js';
 import { decode, encode } from '../../../protocol/encoding/codec.js';
-import type { ArgumentOf, OperationName } from '../../../protocol/schema/operations.js';
-import { responseOf, TestReplica } from './test-replica.js';
+import { type ArgumentOf, OPERATIONS, type OperationName } from '../../../protocol/schema/operations.js';
+import { fromPairs, toPairs } from '../../../protocol/schema/primitives/named-values.js';
+import { EVENT_ROW } from '../../../protocol/schema/services/queues/queue-events.js';
+import { responseOf, TestReplica, VERSION_OF_0_1_0 } from './test-replica.js';
 
 /** Session IDs of one producer and two workers. */
 export const PRODUCER = 11;
 export const WORKER_A = 12;
 export const WORKER_B = 13;
 
-/** The wall-clock time in the shard's first timestamp entry. */
+/** The default wall-clock time in the shard's first timestamp entry. */
 const START_WALL_TIME = 1_700_000_000_000;
 
 export interface ProduceOptions {
@@ -25,14 +28,20 @@ export interface ProduceOptions {
   readonly every_ms?: number;
 }
 
-/** If `useOldRules` is true, the shard gets no timestamp entry, as when a member runs an earlier release. */
-export function createQueueShard(limits: Partial<QueueLimits> = {}, useOldRules = false) {
+export function createQueueShard(
+  limits: Partial<QueueLimits> = {},
+  version = NEWEST_ENTRY_VERSION,
+  wall = START_WALL_TIME,
+) {
   const tables = new Tables();
   const counts = new ServiceCounts();
   const serviceLimits = { queue: { ...QUEUE_LIMITS, ...limits } };
-  const replica = new TestReplica(createShardMachine('s0', tables, serviceLimits, undefined, undefined, counts));
+  const replica = new TestReplica(
+    createShardMachine('s0', tables, serviceLimits, undefined, undefined, counts),
+    version,
+  );
   replica.time = 1000;
-  if (!useOldRules) replica.apply(encodeTimestampEntry(START_WALL_TIME, false));
+  if (version > VERSION_OF_0_1_0) replica.apply(encodeTimestampEntry(wall, false));
   const lanes = new Map<number, number>();
   const run = <N extends OperationName>(session: number, operation: N, argument: ArgumentOf<N>, name = 'jobs') => {
     const lane = (lanes.get(session) ?? 0) + 1;
@@ -73,17 +82,36 @@ export function createQueueShard(limits: Partial<QueueLimits> = {}, useOldRules 
       const [row] = replica.query('queue.list', [name, '', 1]) as unknown[][];
       return row?.slice(1, 5) ?? [0, 0, 0, 0];
     },
+    /** Purges with as many commands as the work budget requires, and returns the number of jobs that each removed. */
+    purge(state: ArgumentOf<'queue.clear'>[0] = '', name = 'jobs') {
+      const counts: number[] = [];
+      for (let cursor = 0; cursor > 0 || counts.length === 0;) {
+        const [count, next] = OPERATIONS['queue.clear'].result.check(
+          ask(PRODUCER, 'queue.clear', [state, cursor], name),
+        );
+        counts.push(count);
+        cursor = next;
+      }
+      return counts;
+    },
     end: (...sessions: number[]) => replica.apply(encodeSweepEntry(1000, sessions)),
     /** Returns the names of the tables that have rows. */
     tableNames: () => [...new Set([...tables.rows()].map(([key]) => key.toString('utf8', 0, key.indexOf(0))))],
-    switchRules: (version: number) =>
-      replica.machine.applyEntry(encodeTickEntry(), { index: ++replica.index, term: 1, time: replica.time, version }),
+    switchRules: (newVersion?: number) => replica.switchRules(newVersion),
     /** Simulates cluster downtime of `ms`, in which only the wall clock advances. */
     stop: (ms: number) =>
-      replica.apply(
-        encodeTimestampEntry(START_WALL_TIME + replica.machine.timeline.dateAt(replica.time) - 1000 + ms, false),
-      ),
+      replica.apply(encodeTimestampEntry(wall + replica.machine.timeline.dateAt(replica.time) - 1000 + ms, false)),
   };
+}
+
+/** Reads one page of job events, as `[last event number, missed events, [job ID, event, age in ms, value][]]`. */
+export function readEvents(replica: TestReplica, after?: number, name = 'jobs') {
+  const page = OPERATIONS['queue.follow'].result.check(replica.query('queue.follow', toPairs({ after }), name));
+  const { last = 0, missed = 0, events = [] } = fromPairs(page);
+  const rows = events
+    .map(EVENT_ROW.toFields)
+    .map(({ id, event, age_ms, value }) => [id, event, age_ms, value] as const);
+  return [last, missed, rows] as const;
 }
 
 export function decodeDeliveries(outcome: Outcome | undefined): unknown {

@@ -1,6 +1,8 @@
 /** A shard together with a leader that plans its cron schedules, on clocks that the test controls. */
 
 import { decodeEntry, encodeTimestampEntry } from '../../../node/engine/log-entries.js';
+import { RULES_V4 } from '../../../node/engine/rules.js';
+import { NEWEST_ENTRY_VERSION } from '../../../node/raft/entry-batch.js';
 import { CronPlanner } from '../../../node/replication/leader/cron-planner.js';
 import { planRun } from '../../../node/replication/leader/next-run.js';
 import type { Replica } from '../../../node/replication/replicas/replica.js';
@@ -16,8 +18,8 @@ import { encodePlanEntry } from './released-entries.js';
 export const MIDNIGHT_MS = Date.parse('2027-01-05T00:00:00Z');
 
 /** Creates a shard and its leader, with the wall clock at `start` ms after `MIDNIGHT_MS`. */
-export function createShardWithLeader(start: number, version = 4) {
-  const { replica, ask } = createQueueShard({}, true);
+export function createShardWithLeader(start: number, version = NEWEST_ENTRY_VERSION) {
+  const { replica, ask } = createQueueShard({}, version, MIDNIGHT_MS + start);
   const { machine } = replica;
   const proposals: Buffer[] = [];
   const problems: string[] = [];
@@ -35,8 +37,7 @@ export function createShardWithLeader(start: number, version = 4) {
       proposals.push(Buffer.concat([Buffer.of(kind), payload])),
   });
   const planner = new CronPlanner(leader, ({ problem }) => problems.push(problem));
-  const apply = (entry: Buffer) =>
-    machine.applyEntry(entry, { index: ++replica.index, term: 1, time: replica.time, version });
+  const apply = (entry: Buffer) => replica.apply(entry);
   /** Runs the leader until no schedule is due and every schedule has its next run time. */
   const settle = () => {
     for (let iteration = 0; iteration < 30; iteration++) {
@@ -62,12 +63,15 @@ export function createShardWithLeader(start: number, version = 4) {
     timezone = '',
     skipMissed = false,
     name = 's',
-  ): ArgumentOf<'queue.schedule'> =>
+  ): ArgumentOf<'schedule.set'>[0] =>
     typeof when === 'string'
       ? [name, encode(0), 4, when, timezone, 0, skipMissed]
       : [name, encode(0), 4, '', '', when, skipMissed];
-  const listed = () => (replica.query('queue.schedules', ['', 1], 'jobs') as ResultOf<'queue.schedules'>)[0];
-  advanceClocks(0, 0, false);
+  const store = (...args: Parameters<typeof argumentOf>) =>
+    replica.version < RULES_V4
+      ? ask(PRODUCER, 'queue.schedule', argumentOf(...args))
+      : ask(PRODUCER, 'schedule.set', [argumentOf(...args), false, 0, 0]);
+  const listed = () => (replica.query('schedule.list', ['', 1], 'jobs') as ResultOf<'schedule.list'>)[0];
   return {
     replica,
     ask,
@@ -80,10 +84,10 @@ export function createShardWithLeader(start: number, version = 4) {
       const entry = decodeEntry(proposals.pop() ?? Buffer.of());
       return entry?.kind === 'wallPlan' ? entry.plans.map(([, name]) => name) : [];
     },
-    store: (...args: Parameters<typeof argumentOf>) => ask(PRODUCER, 'queue.schedule', argumentOf(...args)),
+    store,
     set(...args: Parameters<typeof argumentOf>) {
-      ask(PRODUCER, 'queue.schedule', argumentOf(...args));
-      if (version < 4) planAsRelease020();
+      store(...args);
+      if (replica.version < RULES_V4) planAsRelease020();
       settle();
     },
     check: (...args: Parameters<typeof argumentOf>) =>
@@ -91,8 +95,8 @@ export function createShardWithLeader(start: number, version = 4) {
     pass: (ms: number) => advanceClocks(ms, ms, false),
     /** Sets the clocks forward, or back if `ms` is negative. */
     jump: (ms: number) => advanceClocks(0, ms, true),
-    elect(newVersion = version) {
-      version = newVersion;
+    elect(newVersion = replica.version) {
+      replica.version = newVersion;
       patch(leader.raft, { term: leader.raft.term + 1 });
       advanceClocks(0, 0, false);
     },

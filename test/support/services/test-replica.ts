@@ -3,12 +3,21 @@
  */
 import * as fc from 'fast-check';
 
-import { encodeCommandEntry, encodeFirstCommandEntry, encodeTickEntry } from '../../../node/engine/log-entries.js';
-import type { Outcome, ReadStep } from '../../../node/engine/service.js';
+import {
+  encodeCommandEntry,
+  encodeFirstCommandEntry,
+  encodeTickEntry,
+  encodeTimestampEntry,
+} from '../../../node/engine/log-entries.js';
+import type { LogPosition, Outcome, ReadStep } from '../../../node/engine/service.js';
+import { NEWEST_ENTRY_VERSION } from '../../../node/raft/entry-batch.js';
 import type { ApplyResult, GroupMachine } from '../../../node/state-machine/group-machine.js';
 import { decode, encode } from '../../../protocol/encoding/codec.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../../protocol/schema/operations.js';
 import { encodeEnvelope } from '../../../protocol/wire/envelope.js';
+
+/** The entry version of release 0.1.0, whose logs have no timestamp entries. */
+export const VERSION_OF_0_1_0 = 2;
 
 /** Optional envelope fields of a test command. */
 export interface EnvelopeOptions {
@@ -79,23 +88,55 @@ export const anyValue: fc.Arbitrary<unknown> = fc.letrec((tie) => ({
   ),
 })).value;
 
+/** Returns the position of an entry of term 1. */
+export function positionAt(index: number, time = 0, version = NEWEST_ENTRY_VERSION): LogPosition {
+  return { index, term: 1, time, version };
+}
+
+/**
+ * Applies the timestamp entry with which a leader switches a new Raft group to the rules `version`. The entry has
+ * index 0 and no clock reading, so it shifts neither session IDs nor times.
+ */
+export function startMachine(machine: GroupMachine, version = NEWEST_ENTRY_VERSION): GroupMachine {
+  machine.applyEntry(encodeTimestampEntry(0, false), positionAt(0, machine.time, version));
+  return machine;
+}
+
 /** A state machine with its last applied index and cluster time. */
 export class TestReplica {
   readonly machine: GroupMachine;
   index = 0;
   term = 1;
   time = 0;
-  /** The format version of the entries. By default they have none, and the oldest rules apply. */
-  version: number | undefined;
+  #version: number;
 
-  constructor(machine: GroupMachine) {
+  constructor(machine: GroupMachine, version = NEWEST_ENTRY_VERSION) {
     this.machine = machine;
+    this.#version = version;
+  }
+
+  /** The format version of the next entries, which selects their rules. */
+  get version(): number {
+    return this.#version;
+  }
+
+  set version(version: number) {
+    const active = this.machine.rules.version;
+    if (version < active) throw new Error(`cannot return from rules ${active} to ${version}: pass them to the fixture`);
+    this.#version = version;
   }
 
   apply(entry: Buffer): ApplyResult {
+    this.#startIfNew();
     this.index++;
     const { index, term, time, version } = this;
-    return this.machine.applyEntry(entry, { index, term, time, ...(version !== undefined && { version }) });
+    return this.machine.applyEntry(entry, { index, term, time, version });
+  }
+
+  /** Switches to newer rules with a tick entry. */
+  switchRules(version = NEWEST_ENTRY_VERSION): ApplyResult {
+    this.version = version;
+    return this.advance(0);
   }
 
   /** Applies a command, encoded as a leader would after confirming that the session is alive. */
@@ -132,11 +173,18 @@ export class TestReplica {
 
   /** Runs all steps of a read-only operation, and returns its decoded response. */
   query<N extends OperationName>(name: N, argument: ArgumentOf<N>, target = ''): unknown {
+    this.#startIfNew();
     const body = encodeArgument(name, argument);
     const read = (resume?: ReadStep) =>
       this.machine.read(OPERATIONS[name].number, body, target, undefined, 0, 0, resume);
     let outcome = read();
     while (outcome.form === 'rejection' && outcome.resume !== undefined) outcome = read(outcome.resume);
     return responseOf(outcome);
+  }
+
+  /** The constructor cannot do this, because a test can still load the rows of a checkpoint. */
+  #startIfNew(): void {
+    if (this.#version > VERSION_OF_0_1_0 && !this.machine.timeline.hasTimestamp)
+      startMachine(this.machine, this.#version);
   }
 }

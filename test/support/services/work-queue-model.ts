@@ -67,6 +67,8 @@ export class WorkQueueModel {
   wallTime = 0;
   /** True once the shard has a timestamp entry, which enables newer rules such as poison message quarantine. */
   hasTimestamps = false;
+  /** If false, the rules of release 0.1.0 or 0.2.0 apply. */
+  hasNewestRules = false;
   /** Sessions whose quarantine has ended, and sessions with fewer messages in flight than before. */
   #quarantineEndedSessions = new Set<number>();
   #lessLoadedSessions = new Set<number>();
@@ -164,7 +166,9 @@ export class WorkQueueModel {
   }
 
   #selectMessages({ queue, session, form, maxCount }: ConsumeRequest, ahead: number): ModelMessage[] {
-    const ready = this.messagesInStates(queue, 'ready').slice(0, maxCount);
+    // Within one entry, a timer that was due earlier can serve a waiter before a job's expiry has been processed.
+    const isDeliverable = ({ expiry }: ModelMessage) => !this.hasNewestRules || expiry > this.wallTime;
+    const ready = this.messagesInStates(queue, 'ready').filter(isDeliverable).slice(0, maxCount);
     if (form !== 'work') return ready;
     const inFlight = this.inFlightOf(session);
     if (inFlight.some(({ isolatedUntil }) => isolatedUntil > 0)) return [];
@@ -216,10 +220,18 @@ export class WorkQueueModel {
     for (const [name, candidate] of this.#recurring) if (candidate === job) this.#recurring.delete(name);
   }
 
+  /** Drops a job that is removed, purged or expired, which frees its deduplication ID. */
+  cancelJob(job: ModelMessage): void {
+    this.drop(job);
+    if (!this.hasNewestRules) return;
+    for (const [key, { id }] of this.#dedupIds)
+      if (id === job.id && key.startsWith(`${job.queue} `)) this.#dedupIds.delete(key);
+  }
+
   requeue(job: ModelMessage, delay = 0): void {
     this.#detachFromWorker(job);
     if (delay > 0) Object.assign(job, { state: 'delayed', due: this.wallTime + delay });
-    else if (job.expiry <= this.wallTime) this.drop(job);
+    else if (job.expiry <= this.wallTime) this.cancelJob(job);
     else Object.assign(job, { state: 'ready', due: job.expiry });
   }
 
@@ -346,7 +358,7 @@ export class WorkQueueModel {
       // The worker can still confirm the delivery.
       job.isUnconfirmed = this.jobs.includes(job);
     } else if (job.state === 'taken') this.fail(job, 0);
-    else if (job.state === 'ready') this.drop(job);
+    else if (job.state === 'ready') this.cancelJob(job);
     else if (job.every > 0) {
       while (job.due <= this.wallTime) job.due += job.every;
       this.produce(job.queue, job.priority, 0, job.expiry === NEVER ? 0 : job.expiry);

@@ -3,9 +3,9 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { RULES_V6 } from '../../../node/engine/rules.js';
 import { ConnectionSlots } from '../../../node/network/connection-slots.js';
 import { FAST_GROWTH_GARBAGE_BYTES } from '../../../node/process/runtime/heap.js';
+import { NEWEST_ENTRY_VERSION } from '../../../node/raft/entry-batch.js';
 import { shardCapacityOf } from '../../../node/services/queues/core/limits.js';
 import { ScaledLimits } from '../../../node/state-machine/scaled-limits.js';
 import { type BufferLimits, fitBufferLimits } from '../../../protocol/config/buffer-limits.js';
@@ -22,7 +22,7 @@ const row = (...cells: string[]) => `| ${cells.join(' | ')} |`;
 
 function limitsWith(shards: number): ScaledLimits['queue'] {
   const limits = new ScaledLimits(shards);
-  limits.setRulesVersion(RULES_V6);
+  limits.setRulesVersion(NEWEST_ENTRY_VERSION);
   return limits.queue;
 }
 

@@ -3,7 +3,6 @@
 import { expect } from 'chai';
 import * as fc from 'fast-check';
 import { encodeExpireEntry, encodeTokenFloorEntry } from '../../../../node/engine/log-entries.js';
-import { RULES_V9 } from '../../../../node/engine/rules.js';
 import { type HeldTokenView, PrunePlanner } from '../../../../node/replication/leader/fence-pruner.js';
 import {
   type CoordinationMachine,
@@ -238,7 +237,6 @@ describe('exemption of held tokens from the low-water mark', () => {
         fc.property(anyLockActions, anyPruningSteps, (list, steps) => {
           const fixture = new LockFixture(SESSION_COUNT);
           const replica = group === 'c' ? fixture.replica : new TestReplica(createShardMachine(group));
-          replica.version = RULES_V9;
           const { fences } = replica.machine;
           const planner = new PrunePlanner();
           const views: HeldTokenView[] = [];

@@ -6,9 +6,10 @@ import { expect } from 'chai';
 import * as fc from 'fast-check';
 import { CANCELLED, LANE_LIMITS, type LaneLimits, type LaneState, Lanes } from '../../../../node/engine/lanes.js';
 import { ResponseCache } from '../../../../node/engine/response-cache.js';
-import { RULES_V3, RULES_V4 } from '../../../../node/engine/rules.js';
+import { RULES_V3 } from '../../../../node/engine/rules.js';
 import { type Outcome, PENDING, rejection, result } from '../../../../node/engine/service.js';
 import { Tables } from '../../../../node/engine/tables/tables.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../node/raft/entry-batch.js';
 import { decode, encode } from '../../../../protocol/encoding/codec.js';
 import { FieldError } from '../../../../protocol/encoding/fields.js';
 import { CODES } from '../../../../protocol/errors.js';
@@ -21,7 +22,7 @@ const SESSION_ID = 7;
 /** Creates lanes with helpers for one session. The test supplies the outcome of each command. */
 function setUpLanes(limits: Partial<LaneLimits> = {}) {
   const tables = new Tables();
-  const lanes = new Lanes(tables, { ...LANE_LIMITS, ...limits });
+  const lanes = new Lanes(tables, { ...LANE_LIMITS, ...limits }, () => NEWEST_ENTRY_VERSION);
   const laneOf = (session: number): LaneState => lanes.find(session) ?? lanes.create(session);
   return {
     tables,
@@ -188,7 +189,7 @@ describe('lanes (command sequencing and deduplication)', () => {
 
   it('limits the number of pending commands per session', () => {
     const { send, lanes, confirm } = setUpLanes();
-    for (let n = 1; n <= LIMITS.window_max; n++) {
+    for (let n = 1; n <= 8192; n++) {
       expect(lanes.canWait(SESSION_ID)).to.equal(true);
       send(n, PENDING, { confirmed: n - 1 });
     }
@@ -231,7 +232,7 @@ describe('lanes (command sequencing and deduplication)', () => {
     send(2, resultOf(Buffer.alloc(500)));
     lanes.settle(SESSION_ID, 1, resultOf(Buffer.alloc(600)));
     const copy = new Tables();
-    const restoredLanes = new Lanes(copy, { ...LANE_LIMITS, lane_bytes_max: 1000 });
+    const restoredLanes = new Lanes(copy, { ...LANE_LIMITS, lane_bytes_max: 1000 }, () => NEWEST_ENTRY_VERSION);
     loadRows(rowsOf(tables), copy);
     restoredLanes.onRestored();
     expect(restoredLanes.hasCapacity(SESSION_ID)).to.equal(false);
@@ -254,14 +255,14 @@ describe('accounted size of cached errors', () => {
     return { tables, lanes, lane };
   }
 
-  it('does not depend on the error message under the rules of 0.3.0', () => {
-    const sizes = MESSAGES.map((message) => sizeOf(withError(message, () => RULES_V4).lanes));
+  it('does not depend on the error message', () => {
+    const sizes = MESSAGES.map((message) => sizeOf(withError(message, () => NEWEST_ENTRY_VERSION).lanes));
     expect(new Set(sizes).size).to.equal(1);
     const size = sizes[0] ?? 0;
     for (const message of MESSAGES)
       for (const limit of ['session_bytes_max', 'lane_bytes_max']) {
         const hasRoom = (max: number) =>
-          withError(message, () => RULES_V4, { [limit]: max }).lanes.hasCapacity(SESSION_ID);
+          withError(message, () => NEWEST_ENTRY_VERSION, { [limit]: max }).lanes.hasCapacity(SESSION_ID);
         expect([hasRoom(size), hasRoom(size + 1)], limit).to.deep.equal([false, true]);
       }
   });
@@ -270,15 +271,15 @@ describe('accounted size of cached errors', () => {
     let rules = RULES_V3;
     const { lanes, lane } = withError('x'.repeat(400), () => rules);
     expect(sizeOf(lanes)).to.equal(lane.responses.bytes);
-    rules = RULES_V4;
-    expect(sizeOf(lanes)).to.equal(sizeOf(withError('', () => RULES_V4).lanes));
+    rules = NEWEST_ENTRY_VERSION;
+    expect(sizeOf(lanes)).to.equal(sizeOf(withError('', () => NEWEST_ENTRY_VERSION).lanes));
   });
 
   it('is the same after a restore, and 0 after a confirmation or the end of the session', () => {
     for (const message of MESSAGES) {
-      const { tables, lanes, lane } = withError(message, () => RULES_V4);
+      const { tables, lanes, lane } = withError(message, () => NEWEST_ENTRY_VERSION);
       const copy = new Tables();
-      const restored = new Lanes(copy, LANE_LIMITS, () => RULES_V4);
+      const restored = new Lanes(copy, LANE_LIMITS, () => NEWEST_ENTRY_VERSION);
       loadRows(rowsOf(tables), copy);
       restored.onRestored();
       expect(sizeOf(restored)).to.equal(sizeOf(lanes));

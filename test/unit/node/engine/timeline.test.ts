@@ -2,9 +2,12 @@
 import { expect } from 'chai';
 import * as fc from 'fast-check';
 import { encodeTickEntry, encodeTimestampEntry } from '../../../../node/engine/log-entries.js';
+import { RULES_V3, rowsVersionOf } from '../../../../node/engine/rules.js';
 import { Tables } from '../../../../node/engine/tables/tables.js';
 import { WallClockTimeline } from '../../../../node/engine/timeline.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../node/raft/entry-batch.js';
 import { createShardMachine } from '../../../../node/state-machine/create-machines.js';
+import { positionAt, startMachine } from '../../../support/services/test-replica.js';
 
 /** The wall-clock time at cluster time 0. */
 const START_WALL_TIME = 1_700_000_000_000;
@@ -24,7 +27,7 @@ describe('mapping of cluster time to wall-clock dates in a Raft group', () => {
   const applyTimestamp = (time: number, wall: number, set = false) => {
     const before = lastEntryTime;
     applyPlainEntry(time);
-    timeline.applyTimestamp(wall, set, before, { index, term: 1, time });
+    timeline.applyTimestamp(wall, set, before, { index, term: 1, time }, 0, NEWEST_ENTRY_VERSION);
   };
 
   beforeEach(() => {
@@ -107,7 +110,8 @@ describe('mapping of cluster time to wall-clock dates in a Raft group', () => {
         steps.forEach(({ counted, wall: reading, set }, i) => {
           const before = time;
           time += counted;
-          if (reading !== null) subject.applyTimestamp(reading, set, before, { index: i + 1, term: 1, time });
+          if (reading !== null)
+            subject.applyTimestamp(reading, set, before, { index: i + 1, term: 1, time }, 0, NEWEST_ENTRY_VERSION);
           expect(subject.dateAt(time)).to.be.at.least(date + Math.floor(0.8 * counted));
           date = subject.dateAt(time);
           const when = subject.clusterTimeOf(date + ahead);
@@ -125,12 +129,19 @@ describe('mapping of cluster time to wall-clock dates in a Raft group', () => {
         const subject = new WallClockTimeline(new Tables());
         let time = 0;
         let realTime = 0;
-        subject.applyTimestamp(START_WALL_TIME, false, 0, { index: 1, term: 1, time });
+        subject.applyTimestamp(START_WALL_TIME, false, 0, { index: 1, term: 1, time }, 0, NEWEST_ENTRY_VERSION);
         steps.forEach(({ stopped, counted }, i) => {
           const before = time;
           time += counted;
           realTime += counted + stopped;
-          subject.applyTimestamp(START_WALL_TIME + realTime, false, before, { index: i + 2, term: 1, time });
+          subject.applyTimestamp(
+            START_WALL_TIME + realTime,
+            false,
+            before,
+            { index: i + 2, term: 1, time },
+            0,
+            NEWEST_ENTRY_VERSION,
+          );
           expect(subject.dateAt(time)).to.equal(realTime);
         });
       }),
@@ -144,7 +155,7 @@ describe('mapping of cluster time to wall-clock dates in a Raft group', () => {
         const subject = new WallClockTimeline(new Tables());
         let time = 0;
         let wall = START_WALL_TIME;
-        subject.applyTimestamp(wall, false, 0, { index: 1, term: 1, time });
+        subject.applyTimestamp(wall, false, 0, { index: 1, term: 1, time }, 0, NEWEST_ENTRY_VERSION);
         steps.forEach(({ stopped, counted, slow, fast }, i) => {
           const [before, date, spread] = [time, subject.dateAt(time), subject.uncertainty_ms];
           time += counted;
@@ -155,6 +166,7 @@ describe('mapping of cluster time to wall-clock dates in a Raft group', () => {
             before,
             { index: i + 2, term: 1, time },
             (slow + fast) * unit,
+            NEWEST_ENTRY_VERSION,
           );
           expect(subject.dateAt(time) - date).to.be.within(counted + stopped - spread - slow * unit, counted + stopped);
         });
@@ -163,38 +175,47 @@ describe('mapping of cluster time to wall-clock dates in a Raft group', () => {
   });
 
   it('advances the date at the pace of the slowest wall clock if cluster time runs faster than that clock', () => {
-    timeline.applyTimestamp(START_WALL_TIME, false, 0, { index: 1, term: 1, time: 0 }, 2000);
-    timeline.applyTimestamp(START_WALL_TIME + HOUR_MS, false, 0, { index: 2, term: 1, time: HOUR_MS + 3000 }, 5000);
+    timeline.applyTimestamp(START_WALL_TIME, false, 0, { index: 1, term: 1, time: 0 }, 2000, NEWEST_ENTRY_VERSION);
+    timeline.applyTimestamp(
+      START_WALL_TIME + HOUR_MS,
+      false,
+      0,
+      { index: 2, term: 1, time: HOUR_MS + 3000 },
+      5000,
+      NEWEST_ENTRY_VERSION,
+    );
     expect(timeline.dateAt(HOUR_MS + 3000)).to.equal(HOUR_MS);
   });
 
   it('restores the clock uncertainty from stored rows', () => {
     const tables = new Tables();
-    createShardMachine('s0', tables).applyEntry(encodeTimestampEntry(START_WALL_TIME - 50_000, false, 50_000), {
-      index: 1,
-      term: 1,
-      time: 0,
-      version: 4,
-    });
+    createShardMachine('s0', tables).applyEntry(
+      encodeTimestampEntry(START_WALL_TIME - 50_000, false, 50_000),
+      positionAt(1),
+    );
     const copy = createShardMachine('s0');
     for (const [key, value] of tables.rows()) copy.loadRow(key, value);
     copy.onRestored(0);
-    copy.applyEntry(encodeTimestampEntry(START_WALL_TIME + 1000, false), { index: 2, term: 1, time: 1000, version: 4 });
+    copy.applyEntry(encodeTimestampEntry(START_WALL_TIME + 1000, false), positionAt(2, 1000));
     expect([copy.timeline.dateAt(1000), copy.timeline.uncertainty_ms]).to.deep.equal([1000, 0]);
   });
 
   it('is updated by timestamp entries in the state machine, and restored from stored rows', () => {
     const tables = new Tables();
     const machine = createShardMachine('s0', tables);
-    const apply = (bytes: Buffer, time: number) => machine.applyEntry(bytes, { index: ++index, term: 1, time });
+    const apply = (bytes: Buffer, time: number) => machine.applyEntry(bytes, positionAt(++index, time));
     apply(encodeTimestampEntry(START_WALL_TIME, false), 0);
     apply(encodeTimestampEntry(START_WALL_TIME + YEAR_MS, false), 10);
     apply(encodeTickEntry(), 20);
     expect(machine.timeline.dateAt(machine.time)).to.equal(YEAR_MS + 10);
-    expect([machine.ignoredEntries, machine.rowsVersion]).to.deep.equal([0, 4]);
+    expect([machine.ignoredEntries, machine.rowsVersion]).to.deep.equal([0, rowsVersionOf(NEWEST_ENTRY_VERSION)]);
     const copy = createShardMachine('s0');
     for (const [key, value] of tables.rows()) copy.loadRow(key, value);
     copy.onRestored(machine.time);
     expect(copy.timeline.dateAt(30)).to.equal(YEAR_MS + 20);
+  });
+
+  it('is stored in the row format of release 0.2.0 under its rules', () => {
+    expect(startMachine(createShardMachine('s0'), RULES_V3).rowsVersion).to.equal(4);
   });
 });

@@ -18,6 +18,7 @@ import { hashSecret } from '../../../../protocol/secrets/secret.js';
 import { encodeEnvelope } from '../../../../protocol/wire/envelope.js';
 import type { WireMessage } from '../../../../protocol/wire/messages.js';
 import { bullMQJob, childOf } from '../../../support/services/bullmq-jobs.js';
+import { positionAt } from '../../../support/services/test-replica.js';
 
 const SECRET_HASH = hashSecret('a secret');
 
@@ -34,7 +35,7 @@ function errorCodeFor(permissions: string, message: WireMessage): string | undef
     const session = name === 'session.open' ? 0 : 1;
     const header = { group: 'c', session, lane: session, confirmed: 0, deadline_ms: 0, name: '', fence: '', principal };
     const envelope = encodeEnvelope({ ...header, operation: OPERATIONS[name].number, body: encode(argument) });
-    machine.applyEntry(encodeCommandEntry(envelope), { index: ++index, term: 1, time: 0, version: 4 });
+    machine.applyEntry(encodeCommandEntry(envelope), positionAt(++index));
   };
   run('session.open', ['operator', 10_000], '');
   run('session.open', ['own', 10_000], 'ann');

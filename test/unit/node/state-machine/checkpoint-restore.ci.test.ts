@@ -9,6 +9,7 @@ import {
   encodeFirstCommandEntry,
   encodeSweepEntry,
   encodeTickEntry,
+  encodeTimestampEntry,
   encodeTokenFloorEntry,
 } from '../../../../node/engine/log-entries.js';
 import type { GroupResourceUsage } from '../../../../node/engine/service.js';
@@ -22,7 +23,7 @@ import { anyEntry, anyTimestampEntry } from '../../../support/services/entry-arb
 import { anyLockSteps, lockEntries } from '../../../support/services/lock-entries.js';
 import { anyMapSteps, mapEntries } from '../../../support/services/map-entries.js';
 import { loadRows, StrictTables } from '../../../support/services/strict-tables.js';
-import { commandEnvelope, responseOf } from '../../../support/services/test-replica.js';
+import { commandEnvelope, positionAt, responseOf } from '../../../support/services/test-replica.js';
 
 /** Log entries, each with the time that passes before it, in ms. */
 type TimedEntries = readonly (readonly [Buffer, number])[];
@@ -83,11 +84,12 @@ class CheckpointedReplica {
     this.group = group;
     this.machine = this.#createMachine();
     this.#lastCheckpoint = { rows: new Map(), entryCount: 0, time: 0, observedState: this.#observedState() };
+    this.apply(encodeTimestampEntry(0, false), 0);
   }
 
   apply(entry: Buffer, ms: number): void {
     this.time += ms;
-    const applied = this.machine.applyEntry(entry, { index: this.log.length + 1, term: 1, time: this.time });
+    const applied = this.machine.applyEntry(entry, positionAt(this.log.length + 1, this.time));
     this.log.push({ entry, time: this.time, applied });
   }
 
@@ -124,7 +126,7 @@ class CheckpointedReplica {
     expect(this.#observedState()).to.deep.equal(observedState);
     expect(this.tables.dirtyBytes).to.equal(0);
     this.log.slice(entryCount).forEach(({ entry, time: at, applied }, i) => {
-      expect(this.machine.applyEntry(entry, { index: entryCount + i + 1, term: 1, time: at })).to.deep.equal(applied);
+      expect(this.machine.applyEntry(entry, positionAt(entryCount + i + 1, at))).to.deep.equal(applied);
     });
     expect(this.#observedState()).to.deep.equal(before);
     this.#pendingCheckpoint = undefined;

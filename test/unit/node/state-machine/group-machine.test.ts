@@ -11,8 +11,10 @@ import {
   encodeSweepEntry,
   encodeTickEntry,
 } from '../../../../node/engine/log-entries.js';
+import { RULES_V5 } from '../../../../node/engine/rules.js';
 import { type GroupService, PENDING } from '../../../../node/engine/service.js';
 import { Tables } from '../../../../node/engine/tables/tables.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../node/raft/entry-batch.js';
 import { createShardMachine } from '../../../../node/state-machine/create-machines.js';
 import { GroupMachine } from '../../../../node/state-machine/group-machine.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
@@ -83,7 +85,7 @@ describe('Raft group state machine', () => {
 
   it('runs lane.confirm and lane.void even if the session exceeds its byte limit', () => {
     const tables = new Tables();
-    const s0 = new TestReplica(createShardMachine('s0', tables, { lanes: { ...LANE_LIMITS, session_bytes_max: 100 } }));
+    const s0 = new TestReplica(createShardMachine('s0', tables, { lanes: { ...LANE_LIMITS, session_bytes_max: 200 } }));
     expect(s0.execute(SESSION_A, 1, 'queue.dequeue', [1000])).to.equal('PENDING');
     s0.run(SESSION_B, 1, 'queue.enqueue', [encodedValue('x'.repeat(200))]);
     expect(s0.execute(SESSION_A, 2, 'queue.dequeue', [0])).to.equal('WINDOW_FULL');
@@ -104,15 +106,21 @@ describe('Raft group state machine', () => {
     expect(s0.query('queue.size', [])).to.equal(1);
   });
 
-  it('limits a session to 1,024 waiting commands with unconfirmed outcomes', () => {
-    const s0 = createShard();
-    for (let lane = 1; lane <= 1024; lane++) s0.run(SESSION_A, lane, 'queue.dequeue', [1000], { confirmed: lane - 1 });
-    expect(s0.execute(SESSION_A, 1025, 'queue.dequeue', [1000], { confirmed: 1024 })).to.equal('WAIT_LIMIT');
-    expect(s0.execute(SESSION_A, 1026, 'queue.dequeue', [0], { confirmed: 1025 })).to.equal(null);
-    s0.advance(1000);
-    expect(s0.execute(SESSION_A, 1027, 'lane.confirm', [[7]], { confirmed: 1026 })).to.equal(null);
-    expect(s0.execute(SESSION_A, 1028, 'queue.dequeue', [1000], { confirmed: 1027 })).to.equal('PENDING');
-  });
+  for (const [title, rules, max] of [
+    ['limits a session to 8,192 waiting commands with unconfirmed outcomes', NEWEST_ENTRY_VERSION, 8192],
+    ['limits a session to 1,024 waiting commands with unconfirmed outcomes under rules 5', RULES_V5, 1024],
+  ] as const)
+    it(title, () => {
+      const s0 = new TestReplica(createShardMachine('s0'), rules);
+      const dequeue = (lane: number, wait_ms: number) =>
+        s0.execute(SESSION_A, lane, 'queue.dequeue', [wait_ms], { confirmed: lane - 1 });
+      for (let lane = 1; lane <= max; lane++) expect(dequeue(lane, 1000)).to.equal('PENDING');
+      expect(dequeue(max + 1, 1000)).to.equal('WAIT_LIMIT');
+      expect(dequeue(max + 2, 0)).to.equal(null);
+      s0.advance(1000);
+      expect(s0.execute(SESSION_A, max + 3, 'lane.confirm', [[7]], { confirmed: max + 2 })).to.equal(null);
+      expect(dequeue(max + 4, 1000)).to.equal('PENDING');
+    });
 
   it('ignores and counts malformed entries, but still advances time for them', () => {
     const s0 = createShard();

@@ -34,7 +34,7 @@ const HOLD_KINDS: Record<string, HoldKind> = {
     add(shard, session, i) {
       shard.run(session, 'queue.add', [[[VALUE, [['group', `g${i}`]]]]], 'jobs');
       shard.run(session, 'queue.consume', [1, 0, 60_000, false], 'jobs');
-      shard.run(session, 'queue.remove', [i + 1], 'jobs');
+      shard.run(session, 'queue.discard', [i + 1], 'jobs');
     },
     count: ({ machine }) =>
       [...(machine.service(ShardQueueService)?.lifecycle.groupHolds.countBySession.values() ?? [])].reduce(

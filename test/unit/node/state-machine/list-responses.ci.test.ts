@@ -2,9 +2,8 @@
  * Tests that every list response fits the limits of the codec and of a frame, even with the longest names and values.
  */
 import { expect } from 'chai';
-import { encodeTickEntry, encodeTimestampEntry } from '../../../../node/engine/log-entries.js';
+import { encodeTimestampEntry } from '../../../../node/engine/log-entries.js';
 import { PAGE_BYTES_MAX, PAGE_ITEMS_MAX } from '../../../../node/engine/paging.js';
-import { RULES_V5 } from '../../../../node/engine/rules.js';
 import type { ClusterMember } from '../../../../node/services/cluster/members.js';
 import { MemberTable } from '../../../../node/services/cluster/members.js';
 import { createCoordinationMachine, createShardMachine } from '../../../../node/state-machine/create-machines.js';
@@ -167,13 +166,13 @@ describe('size of list responses', () => {
   it('pages dead letters with long reasons, and rejects a request for too many stack traces', async () => {
     const group = new SingleSessionGroup(createShardMachine('s0'));
     group.apply(encodeTimestampEntry(1, false));
-    group.runCommand('queue.set', [null, 1, null, null, null]);
+    group.runCommand('queue.configure', [[['max_deliver', 1]]]);
     group.runCommand('queue.produce', [new Array(1000).fill([MESSAGE_BODY, 0, 4, '', 0]), 0]);
     const deliveries = group.runCommand('queue.consume', [1000, 0, 0, false]);
     for (const [id, , delivery] of deliveries)
       group.runCommand('queue.fail', [id, delivery, null, LONG_NAME, '€'.repeat(2000)]);
     const cluster = group.asCluster();
-    expect((await cluster.read('queue.look', ['dead', 9, 0, 1000])).value).to.have.length.within(500, 999);
+    expect((await cluster.read('queue.peek', ['dead', 9, 0, 1000])).value).to.have.length.within(500, 999);
     const ids = deliveries.slice(0, 400).map(([id]) => id);
     expect(group.query('queue.stacks', [ids])).to.equal('TOO_BIG');
     const { compatibility } = stubConnection((_, name, argument) => cluster.read(name, argument));
@@ -187,7 +186,6 @@ describe('size of list responses', () => {
 
   it('pages jobs and job events with long keys', () => {
     const group = new SingleSessionGroup(createShardMachine('s0'));
-    group.machine.applyEntry(encodeTickEntry(), { index: ++group.index, term: 1, time: 0, version: RULES_V5 });
     group.apply(encodeTimestampEntry(1, false));
     group.runCommand('queue.configure', [Object.entries({ keep_ms: 60_000, lifecycle_events: true })] as never);
     for (let i = 0; i < 1000; i++)
@@ -211,7 +209,12 @@ describe('size of list responses', () => {
   it('pages schedules with long names', async () => {
     const group = new SingleSessionGroup(createShardMachine('s0'));
     for (let i = 0; i < 600; i++)
-      group.runCommand('queue.schedule', [`${LONG_NAME}${i}`, MESSAGE_BODY, 4, LONG_NAME, LONG_NAME, 0, false]);
+      group.runCommand('schedule.set', [
+        [`${LONG_NAME}${i}`, MESSAGE_BODY, 4, LONG_NAME, LONG_NAME, 0, false],
+        false,
+        0,
+        0,
+      ]);
     for (const operation of ['queue.schedules', 'schedule.list'] as const)
       expect((await group.asCluster().read(operation, ['', 1000])).value).to.have.length.within(300, 599);
   });

@@ -1,25 +1,22 @@
 /** Tests that an oversized argument is rejected with its specific error code instead of INVALID. */
 import { expect } from 'chai';
-import { encodeCommandEntry, encodeTimestampEntry } from '../../../../node/engine/log-entries.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../node/raft/entry-batch.js';
 import { createCoordinationMachine } from '../../../../node/state-machine/create-machines.js';
 import { OPERATIONS } from '../../../../protocol/schema/operations.js';
-import { openSessionEntry } from '../../../support/services/entry-arbitraries.js';
-import { commandEnvelope, encodeArgument, responseOf } from '../../../support/services/test-replica.js';
+import { LockGroup } from '../../../support/services/lock-fixture.js';
+import { encodeArgument, responseOf, VERSION_OF_0_1_0 } from '../../../support/services/test-replica.js';
 
 describe('a file path that is too long', () => {
   const LONG_PATH = 'a/'.repeat(1000);
 
-  it('fails a command with BAD_PATH once all members are upgraded, and with INVALID until then', () => {
-    const { machine } = createCoordinationMachine();
-    const session = 1;
-    const position = (index: number) => ({ index, term: 1, time: 0 });
-    machine.applyEntry(openSessionEntry('cli', 10_000), position(session));
-    const remove = (lane: number) =>
-      encodeCommandEntry(commandEnvelope('c', session, lane, 'file.remove', [LONG_PATH, null]));
-    expect(responseOf(machine.applyEntry(remove(1), position(2)).outcome)).to.equal('INVALID');
-    machine.applyEntry(encodeTimestampEntry(0, false), position(3));
-    expect(responseOf(machine.applyEntry(remove(2), position(4)).outcome)).to.equal('BAD_PATH');
-  });
+  for (const [title, version, code] of [
+    ['fails a command with BAD_PATH', NEWEST_ENTRY_VERSION, 'BAD_PATH'],
+    ['fails a command with INVALID under the rules of release 0.1.0', VERSION_OF_0_1_0, 'INVALID'],
+  ] as const)
+    it(title, () => {
+      const session = new LockGroup({}, {}, version).openSession();
+      expect(session.run('file.remove', [LONG_PATH, null]).status).to.equal(code);
+    });
 
   it('fails a read with BAD_PATH, while a malformed argument fails with INVALID', () => {
     const { machine } = createCoordinationMachine();

@@ -8,7 +8,7 @@ import type { GroupMachine } from '../../../../node/state-machine/group-machine.
 import { anyEntry, openSessionEntry } from '../../../support/services/entry-arbitraries.js';
 import { rebuildingTable } from '../../../support/services/rebuilding-table.js';
 import { loadRows, rowsOf } from '../../../support/services/strict-tables.js';
-import { encodedValue, TestReplica } from '../../../support/services/test-replica.js';
+import { encodedValue, positionAt, startMachine, TestReplica } from '../../../support/services/test-replica.js';
 
 const SESSION_A = 11;
 const SESSION_B = 12;
@@ -30,6 +30,7 @@ describe('determinism of replicas', () => {
             const rebuilt = machineOf(group, new Tables(rebuildingTable));
             let tables = new Tables();
             let restarted = machineOf(group, tables);
+            for (const machine of [plain, rebuilt, restarted]) startMachine(machine);
             let time = 0;
             // In group `c`, the sessions that the entries refer to are opened first. A session's ID is the index of its
             // entry.
@@ -43,7 +44,7 @@ describe('determinism of replicas', () => {
                 restarted.onRestored(time);
               }
               time += ms;
-              const at = { index: i + 1, term: 1, time };
+              const at = positionAt(i + 1, time);
               const applied = plain.applyEntry(entry, at);
               expect(rebuilt.applyEntry(entry, at)).to.deep.equal(applied);
               expect(restarted.applyEntry(entry, at)).to.deep.equal(applied);

@@ -9,6 +9,7 @@ import {
 } from '../../../../node/engine/log-entries.js';
 import { RULES_V3, RULES_V4 } from '../../../../node/engine/rules.js';
 import type { Outcome } from '../../../../node/engine/service.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../node/raft/entry-batch.js';
 import { HashIndex } from '../../../../node/services/queues/deduplication/hash-index.js';
 import type { ApplyResult } from '../../../../node/state-machine/group-machine.js';
 import { decode, encode } from '../../../../protocol/encoding/codec.js';
@@ -29,7 +30,7 @@ class ReplicaDriver {
   readonly #lastSequenceBySession = new Map<number, number>();
   #logIndex = 100;
 
-  constructor(version: number, id = 's0') {
+  constructor(version = NEWEST_ENTRY_VERSION, id = 's0') {
     this.rulesVersion = version;
     this.#groupId = id;
     this.#replica = new TestReplica(id, {});
@@ -92,8 +93,16 @@ describe('rate limiter across restarts', () => {
    */
   function deliveredAfterSessionEnd(version: number, isRestarted: boolean): number {
     const shard = new ReplicaDriver(version);
-    shard.run(1, 'queue.set', [10, null, null, null, null]);
-    shard.run(1, 'queue.rate', [100]);
+    if (version < RULES_V4) {
+      shard.run(1, 'queue.set', [10, null, null, null, null]);
+      shard.run(1, 'queue.rate', [100]);
+    } else
+      shard.run(1, 'queue.configure', [
+        [
+          ['concurrency', 10],
+          ['rate', 100],
+        ],
+      ]);
     shard.run(1, 'queue.produce', [new Array(40).fill([BODY, 0, 4, '', 0]), 0]);
     shard.run(2, 'queue.consume', [10, 0, 0, false]);
     shard.run(3, 'queue.consume', [10, 50_000, 0, false]);
@@ -103,8 +112,10 @@ describe('rate limiter across restarts', () => {
     return (resultOf(settled?.outcome) as unknown[]).length;
   }
 
-  it('uses the time of the log entry under the v4 rules, whether or not the replica was restarted', () => {
-    expect([false, true].map((isRestarted) => deliveredAfterSessionEnd(RULES_V4, isRestarted))).to.eql([10, 10]);
+  it('uses the time of the log entry, whether or not the replica was restarted', () => {
+    expect([false, true].map((isRestarted) => deliveredAfterSessionEnd(NEWEST_ENTRY_VERSION, isRestarted))).to.eql([
+      10, 10,
+    ]);
   });
 
   it('uses the time of the last queue command under the v3 rules, as release 0.2.0 did', () => {
@@ -112,23 +123,23 @@ describe('rate limiter across restarts', () => {
   });
 
   it('has no deadline after a restart for a queue that is below its rate limit', () => {
-    const shard = new ReplicaDriver(RULES_V4);
-    shard.run(1, 'queue.rate', [100]);
+    const shard = new ReplicaDriver();
+    shard.run(1, 'queue.configure', [[['rate', 100]]]);
     shard.restart();
     expect(shard.deadline).to.equal(Number.POSITIVE_INFINITY);
   });
 });
 
-describe('schedule with a priority above 9', () => {
+describe('schedule that release 0.2.0 stored with a priority above 9', () => {
   for (const priority of [10, 2 ** 32 - 1])
-    it(`keeps its messages across a restart, and delivers them under the v4 rules (priority ${priority})`, () => {
+    it(`keeps its messages across a restart, and delivers them after the rules switch (priority ${priority})`, () => {
       const shard = new ReplicaDriver(RULES_V3);
       shard.run(1, 'queue.schedule', ['urgent', BODY, priority, '', '', 1000, false]);
       shard.time += 1000;
       shard.apply(encodeTickEntry());
       shard.restart();
       expect(shard.run(1, 'queue.dequeue', [0]), 'as in 0.2.0').to.equal(null);
-      shard.rulesVersion = RULES_V4;
+      shard.rulesVersion = NEWEST_ENTRY_VERSION;
       shard.time += 1000;
       shard.run(1, 'queue.enqueue', [Buffer.from([2])]);
       shard.restart();
@@ -137,10 +148,10 @@ describe('schedule with a priority above 9', () => {
     });
 });
 
-describe('cache key whose version exceeds 2^53 - 1', () => {
+describe('cache key whose version release 0.2.0 raised above 2^53 - 1', () => {
   for (const [value, title] of [
-    [BODY, 'loads if the key has a value, and increments its version again under the v4 rules'],
-    [null, 'loads if the key was deleted, and increments its version again under the v4 rules'],
+    [BODY, 'loads if the key has a value, and increments its version again after the rules switch'],
+    [null, 'loads if the key was deleted, and increments its version again after the rules switch'],
   ] as const)
     it(title, () => {
       const shard = new ReplicaDriver(RULES_V3);
@@ -148,7 +159,7 @@ describe('cache key whose version exceeds 2^53 - 1', () => {
       shard.run(1, 'line.give', [['a', grant, 0, 0, [BODY, MAX_SAFE_INTEGER, 0, []]]]);
       expect(shard.run(1, 'line.write', [value, 0, null]), 'as in 0.2.0').to.eql([2 ** 53]);
       shard.restart();
-      shard.rulesVersion = RULES_V4;
+      shard.rulesVersion = NEWEST_ENTRY_VERSION;
       const [stored, version] = shard.run(1, 'line.read', []) as [Buffer | null, number];
       expect(stored).to.eql(value);
       expect(shard.run(1, 'line.write', [BODY, 0, null])).to.eql([version + 1]);
@@ -158,7 +169,7 @@ describe('cache key whose version exceeds 2^53 - 1', () => {
 
 describe('error message that quotes a long argument', () => {
   it('is truncated, so that the cached response can be loaded for a retry', () => {
-    const group = new ReplicaDriver(RULES_V3, 'c');
+    const group = new ReplicaDriver(NEWEST_ENTRY_VERSION, 'c');
     const session = group.run(0, 'session.open', ['client', 10_000]) as number;
     group.run(session, 'file.revert', ['x'.repeat(1024), 1]);
     const outcome = group.cachedResponse(session, 1);

@@ -1,18 +1,16 @@
 import { expect } from 'chai';
-import { encodeTickEntry } from '../../../../node/engine/log-entries.js';
-import { RULES_V4, RULES_V5 } from '../../../../node/engine/rules.js';
+import { RULES_V4 } from '../../../../node/engine/rules.js';
 import { Tables } from '../../../../node/engine/tables/tables.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../node/raft/entry-batch.js';
 import { createShardMachine } from '../../../../node/state-machine/create-machines.js';
 import type { GroupMachine } from '../../../../node/state-machine/group-machine.js';
 import { responseOf, TestReplica } from '../../../support/services/test-replica.js';
 
-function createShard(shards: number) {
+function createShard(shards: number, version = NEWEST_ENTRY_VERSION) {
   const tables = new Tables();
   const machine = createShardMachine('s0', tables, {}, undefined, undefined, undefined, shards);
-  const replica = new TestReplica(machine);
-  const switchRules = (version: number) =>
-    machine.applyEntry(encodeTickEntry(), { index: ++replica.index, term: 1, time: replica.time, version });
-  return { tables, machine, replica, switchRules };
+  const replica = new TestReplica(machine, version);
+  return { tables, machine, replica };
 }
 
 function limitsOf(machine: GroupMachine): Record<string, number> {
@@ -58,25 +56,25 @@ describe('limits that scale with the number of shards', () => {
     [32, 1],
     [64, 1],
   ] as const)
-    it(`multiplies the capacity of one of ${shards} shards by ${factor}, from the rules switch on`, () => {
+    it(`multiplies the capacity of one of ${shards} shards by ${factor}, after the switch from rules 4`, () => {
       const expected = limitsOf(createShard(32).machine);
-      const { machine, switchRules } = createShard(shards);
-      switchRules(RULES_V4);
+      const { machine, replica } = createShard(shards, RULES_V4);
+      replica.advance(0);
       expect(limitsOf(machine)).to.deep.equal(expected);
-      switchRules(RULES_V5);
+      replica.switchRules();
       for (const name of SCALED_RESOURCES) expected[name] = (expected[name] ?? 0) * factor;
       expect(limitsOf(machine)).to.deep.equal(expected);
     });
 
   it('has the scaled limits after loading a checkpoint', () => {
     const [original, copy] = [createShard(4), createShard(4)];
-    original.switchRules(RULES_V5);
+    original.replica.advance(0);
     for (const [key, value] of original.tables.rows()) copy.tables.loadRow(key, value);
     expect(limitsOf(copy.machine)).to.include({ cache_keys: 2_000_000, queues: 80_000 });
   });
 
-  it('enforces and reports the scaled limit of queues, and lists all of the queues', () => {
-    const { replica, switchRules } = createShard(16);
+  it('enforces and reports the scaled limit of queues after the switch from rules 4, and lists all of the queues', () => {
+    const { replica } = createShard(16, RULES_V4);
     const names: string[] = [];
     let lane = 0;
     const addQueuesUntilRejected = () => {
@@ -91,7 +89,7 @@ describe('limits that scale with the number of shards', () => {
       }
     };
     expect(addQueuesUntilRejected()).to.include('(10000 per shard)');
-    switchRules(RULES_V5);
+    replica.switchRules();
     expect(addQueuesUntilRejected()).to.include('(20000 per shard)');
     const listed: string[] = [];
     for (let page = 0; page < 20; page++)

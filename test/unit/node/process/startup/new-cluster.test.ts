@@ -1,7 +1,6 @@
 /** Tests how the rows of a backup are transformed when a new cluster is restored from it. */
 import { expect } from 'chai';
 import { FencingTokens } from '../../../../../node/engine/fences.js';
-import { RULES_V9 } from '../../../../../node/engine/rules.js';
 import type { Position } from '../../../../../node/engine/service.js';
 import { ROWS_VERSION } from '../../../../../node/engine/tables/row-store.js';
 import { Tables } from '../../../../../node/engine/tables/tables.js';
@@ -12,6 +11,7 @@ import {
   RESTORE_COUNTER_OFFSET,
   type RestoredCluster,
 } from '../../../../../node/process/startup/new-cluster.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../../node/raft/entry-batch.js';
 import { KeyStore, ValueStore } from '../../../../../node/services/cache/key-store.js';
 import { MessageIds } from '../../../../../node/services/messages/message-ids.js';
 import { createCoordinationMachine } from '../../../../../node/state-machine/create-machines.js';
@@ -47,7 +47,6 @@ describe('restoring a backup to a new cluster', () => {
   it('accepts uploads and keeps the expiry of files, even if the old cluster had purged and expired files', () => {
     const [before, after] = [new Tables(), new Tables()];
     const run = (replica: TestReplica) => {
-      replica.version = RULES_V9;
       const session = replica.execute(0, 0, 'session.open', ['cli', 10_000]) as number;
       let lane = 0;
       const put = (path: string, expire_ms: number) =>
@@ -92,8 +91,8 @@ describe('restoring a backup to a new cluster', () => {
       term: 1,
       time: 0,
       date: 0,
-      hasTimestamp: false,
-      rulesVersion: 1,
+      hasTimestamp: true,
+      rulesVersion: NEWEST_ENTRY_VERSION,
       lastJumpIndex: 0,
     };
     map.applyInternalEntry(found, at);
@@ -101,7 +100,7 @@ describe('restoring a backup to a new cluster', () => {
     map.handlers['member.drain']({ id: drained, drained: true }, stub(), at, stub());
     sessions.handlers['session.open'](
       { client: 'worker', ttl_ms: 10_000, host: '', pid: 0 },
-      stub({ session: 0, principal: '' }),
+      stub({ session: 0, principal: '', name: '' }),
       at,
       stub(),
     );

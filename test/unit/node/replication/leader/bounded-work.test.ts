@@ -7,7 +7,6 @@ import { Cron } from 'croner';
 import * as fc from 'fast-check';
 import { matchesGlob } from '../../../../../node/engine/glob.js';
 import { decodeEntry, encodeTimestampEntry } from '../../../../../node/engine/log-entries.js';
-import { NEWEST_ENTRY_VERSION } from '../../../../../node/raft/entry-batch.js';
 import { CronPlanner } from '../../../../../node/replication/leader/cron-planner.js';
 import { WorkBudget } from '../../../../../node/requests/work-budget.js';
 import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
@@ -56,10 +55,9 @@ describe('the cron search', () => {
 describe('the cron planner', () => {
   it('yields when its time slice is used up, and plans schedules round-robin even if earlier ones are due again', () => {
     const replica = new TestReplica(createShardMachine('s0'));
-    replica.version = NEWEST_ENTRY_VERSION;
     replica.apply(encodeTimestampEntry(WALL_TIME_MS, false));
     for (const [i, name] of ['a', 'b', 'c'].entries())
-      replica.run(1, i + 1, 'queue.schedule', [name, Buffer.from([1]), 4, '0 * * * * *', '', 0, false]);
+      replica.run(1, i + 1, 'schedule.set', [[name, Buffer.from([1]), 4, '0 * * * * *', '', 0, false], false, 0, 0]);
     const proposals: Buffer[] = [];
     let clock = 0;
     const planner = new CronPlanner(

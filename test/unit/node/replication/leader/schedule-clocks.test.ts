@@ -3,6 +3,8 @@
  */
 import { expect } from 'chai';
 import { encodeTimestampEntry } from '../../../../../node/engine/log-entries.js';
+import { RULES_V3 } from '../../../../../node/engine/rules.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../../node/raft/entry-batch.js';
 import { ShardQueueService } from '../../../../../node/services/queues/queues.js';
 import { TimeZone, UnknownTimeZoneError } from '../../../../../protocol/cron/time-zone.js';
 import type { ResultOf } from '../../../../../protocol/schema/operations.js';
@@ -138,28 +140,28 @@ describe('a cron schedule when the wall clock jumps', () => {
 });
 
 describe('a cron schedule created by release 0.2.0', () => {
-  it('follows the wall clock after the cluster switches to the rules of 0.3.0', () => {
-    const { set, elect, jump, jobs, next } = createShardWithLeader(0, 3);
+  it('follows the wall clock after the cluster switches to the newest rules', () => {
+    const { set, elect, jump, jobs, next } = createShardWithLeader(0, RULES_V3);
     set(NIGHTLY_CRON);
-    elect(4);
+    elect(NEWEST_ENTRY_VERSION);
     expect(next()).to.equal(3 * HOUR_MS);
     jump(3 * HOUR_MS);
     expect(jobs()).to.equal(1);
   });
 
   it('is reactivated after the upgrade if a leader that lacked its time zone had ended it', () => {
-    const { store, apply, replica, elect, next } = createShardWithLeader(0, 3);
+    const { store, apply, replica, elect, next } = createShardWithLeader(0, RULES_V3);
     store(NIGHTLY_CRON, 'Europe/Berlin');
     apply(encodePlanEntry(MIDNIGHT_MS, [['jobs', 's', replica.index, 0]]));
     expect(next()).to.equal(null);
-    elect(4);
+    elect(NEWEST_ENTRY_VERSION);
     expect(next()).to.equal(2 * HOUR_MS);
   });
 
   it('keeps its run times if 0.2.0 misparsed its expression, reports the problem, and can be set again unchanged', () => {
-    const { set, elect, check, next, problem, problems } = createShardWithLeader(0, 3);
+    const { set, elect, check, next, problem, problems } = createShardWithLeader(0, RULES_V3);
     set('0 12 * * ? *');
-    elect(4);
+    elect(NEWEST_ENTRY_VERSION);
     expect(next()).to.equal(12 * MINUTE_MS);
     expect(problem()).to.contain('AWS').and.to.equal(problems.at(-1));
     expect(check('0 12 * * ? *')).to.equal(undefined);
@@ -192,7 +194,7 @@ describe('a leader that does not know the time zone of a schedule', () => {
     expect(problem()).to.equal(problems[0]);
     restoreTimeZones();
     elect();
-    expect([jobs(), next(), problem()]).to.deep.equal([2, 23 * HOUR_MS, undefined]);
+    expect([jobs(), next(), problem()]).to.deep.equal([2, 23 * HOUR_MS, '']);
   });
 });
 
@@ -212,9 +214,9 @@ describe('queue listing', () => {
 
   it('includes a queue whose only setting is `keep_ms`', () => {
     const leader = createShardWithLeader(0);
-    leader.ask(PRODUCER, 'queue.keep', [HOUR_MS]);
+    leader.ask(PRODUCER, 'queue.configure', [[['keep_ms', HOUR_MS]]]);
     expect(names(leader)).to.deep.equal(['jobs']);
-    leader.ask(PRODUCER, 'queue.keep', [0]);
+    leader.ask(PRODUCER, 'queue.configure', [[['keep_ms', 0]]]);
     expect(names(leader)).to.deep.equal([]);
   });
 });

@@ -75,7 +75,7 @@ for (const when of ['* * * * *', MINUTE_MS]) {
       passMinutes(1);
       ask(WORKER_A, 'queue.reject', [take(), 1, '']);
       passMinutes(1);
-      ask(WORKER_A, 'queue.remove', [take()]);
+      ask(WORKER_A, 'queue.discard', [take()]);
       passMinutes(1);
       expect(listed()).to.include({ lastJobId: 4, skipped: 0 });
     });

@@ -13,7 +13,7 @@ import { TAKE_MODE } from '../../../../../protocol/schema/services/cache.js';
 import { CacheLineModel, type LineRequest } from '../../../../support/cache/cache-line-model.js';
 import { rebuildingTable } from '../../../../support/services/rebuilding-table.js';
 import { loadRows, rowsOf } from '../../../../support/services/strict-tables.js';
-import { responseOf, TestReplica } from '../../../../support/services/test-replica.js';
+import { positionAt, responseOf, startMachine, TestReplica } from '../../../../support/services/test-replica.js';
 
 const CACHE_KEY = 'city';
 const SESSION_SLOTS = [1, 2, 3, 4];
@@ -279,7 +279,7 @@ describe('shard cache service under random operations', () => {
     await fc.assert(
       fc.property(fc.array(anyCacheStep, { maxLength: 60, size: 'max' }), fc.nat(60), (steps, restart) => {
         const log: [Buffer, number, ApplyResult][] = [];
-        const first = new TestReplica(createShardMachine('s0'));
+        const first = new TestReplica(startMachine(createShardMachine('s0')));
         const apply = first.apply.bind(first);
         first.apply = (entry) => {
           const applied = apply(entry);
@@ -288,9 +288,9 @@ describe('shard cache service under random operations', () => {
         };
         const pair = new ShardAndModel(first);
         for (const item of steps) pair.applyStep(item);
-        const shuffled = createShardMachine('s0', new Tables(rebuildingTable));
+        const shuffled = startMachine(createShardMachine('s0', new Tables(rebuildingTable)));
         let tables = new Tables();
-        let restarted = createShardMachine('s0', tables);
+        let restarted = startMachine(createShardMachine('s0', tables));
         log.forEach(([entry, time, applied], i) => {
           if (i === restart) {
             const rows = rowsOf(tables);
@@ -299,7 +299,7 @@ describe('shard cache service under random operations', () => {
             loadRows(rows, tables);
             restarted.onRestored(log[i - 1]?.[1] ?? 0);
           }
-          const at = { index: i + 1, term: 1, time };
+          const at = positionAt(i + 1, time);
           expect(shuffled.applyEntry(entry, at)).to.deep.equal(applied);
           expect(restarted.applyEntry(entry, at)).to.deep.equal(applied);
         });

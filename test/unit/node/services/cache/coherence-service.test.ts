@@ -1,9 +1,10 @@
 /** Tests the shard's side of the coherent cache: cache lines are granted, recalled, relinquished and recovered. */
 import { expect } from 'chai';
 import { encodeSweepEntry } from '../../../../../node/engine/log-entries.js';
-import { RULES_V9, RULES_V10 } from '../../../../../node/engine/rules.js';
+import { RULES_V9 } from '../../../../../node/engine/rules.js';
 import { Tables } from '../../../../../node/engine/tables/tables.js';
 import { createRowTransform } from '../../../../../node/process/startup/new-cluster.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../../node/raft/entry-batch.js';
 import { CoherenceService } from '../../../../../node/services/cache/coherence-service.js';
 import { ValueStore } from '../../../../../node/services/cache/key-store.js';
 import { CACHE_LINE_LIMITS } from '../../../../../node/services/cache/limits.js';
@@ -169,32 +170,34 @@ describe('cache lines in a shard', () => {
       give(N1, shard.index, 'E', recordOf('flushed', 1), N2);
     }
 
-    function lose(version: number): void {
+    function lose(version = NEWEST_ENTRY_VERSION): void {
       own(version);
       sweep(N1, N2);
       sweep(N2);
     }
 
     it('loses the name of a deleted key, and keeps the count', () => {
-      lose(RULES_V10);
+      lose();
       write('again');
       expect(latestLoss()).to.deep.include({ count: 1, keys: ['city'] });
       write(null);
       expect(latestLoss()).to.deep.include({ count: 1, keys: [] });
     });
 
-    it('keeps its names under entry version 9', () => {
+    it('keeps its names under rules 9', () => {
       lose(RULES_V9);
       write(null);
       shard.advance(LOSS_REPORTED_MS);
       expect(latestLoss()?.keys).to.eql(['city']);
     });
 
-    for (const version of [RULES_V9, RULES_V10])
-      it(`loses its names after 24 hours under entry version 10, if written under version ${version}`, () => {
+    for (const [condition, version] of [
+      ['', NEWEST_ENTRY_VERSION],
+      [', even if written under rules 9', RULES_V9],
+    ] as const)
+      it(`loses its names after 24 hours${condition}`, () => {
         lose(version);
-        shard.version = RULES_V10;
-        shard.advance(0);
+        shard.switchRules();
         shard.advance(LOSS_REPORTED_MS - 1);
         expect(latestLoss()?.keys).to.eql(['city']);
         shard.advance(1);
@@ -204,10 +207,10 @@ describe('cache lines in a shard', () => {
     it('is absent after a restore, also if a cache owned a key during the backup', () => {
       const [before, after] = [new Tables(), new Tables()];
       shard = new TestReplica(createShardMachine('s0', before));
-      lose(RULES_V10);
+      lose();
       take(N3, 'X', 5);
       const { index } = shard;
-      shard = Object.assign(new TestReplica(createShardMachine('s0', after)), { index, version: RULES_V10 });
+      shard = Object.assign(new TestReplica(createShardMachine('s0', after)), { index });
       const transform = createRowTransform(
         { cluster: 'c', node: 'm', address: '', incarnation: '', lowestToken: 1 },
         1,

@@ -1,7 +1,6 @@
 /** Tests when a shard can return a key without a log entry. */
 import { expect } from 'chai';
 import { encodeSweepEntry } from '../../../../../node/engine/log-entries.js';
-import { NEWEST_ENTRY_VERSION } from '../../../../../node/raft/entry-batch.js';
 import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
 import { encode } from '../../../../../protocol/encoding/codec.js';
 import { OPERATIONS } from '../../../../../protocol/schema/operations.js';
@@ -17,7 +16,6 @@ describe('line.lookup', () => {
 
   beforeEach(() => {
     shard = new TestReplica(createShardMachine('s0'));
-    shard.version = NEWEST_ENTRY_VERSION;
   });
 
   const lookUp = ({ grant = 0, time = 0, wall = 1 } = {}) =>

@@ -1,7 +1,6 @@
 /** Tests `line.release`, which frees all cache lines of a session. */
 import { expect } from 'chai';
 import { encodeSweepEntry } from '../../../../../node/engine/log-entries.js';
-import { RULES_V8 } from '../../../../../node/engine/rules.js';
 import { Tables } from '../../../../../node/engine/tables/tables.js';
 import { CACHE_LINE_LIMITS } from '../../../../../node/services/cache/limits.js';
 import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
@@ -17,7 +16,6 @@ describe('line.release of more cache lines than one log entry can free', () => {
 
   beforeEach(() => {
     shard = new TestReplica(createShardMachine('s0'));
-    shard.version = RULES_V8;
     for (let i = 0; i < LINE_COUNT; i++)
       shard.execute(OWNER, i + 1, 'line.take', [TAKE_MODE.X, BACKUP], { name: `k${i}`, confirmed: i });
     shard.execute(OTHER, 1, 'line.take', [TAKE_MODE.X, BACKUP], { name: 'other' });
@@ -53,7 +51,6 @@ describe('the pace of line.release', () => {
   function releaseLines(sessions: number, linesPerSession: number, cache_holds_max: number): TestReplica {
     const limits = { cacheLines: { ...CACHE_LINE_LIMITS, cache_holds_max } };
     const shard = new TestReplica(createShardMachine('s0', new Tables(), limits));
-    shard.version = RULES_V8;
     for (let session = 1; session <= sessions; session++) {
       for (let i = 0; i < linesPerSession; i++)
         shard.execute(session, i + 1, 'line.take', [TAKE_MODE.X, 0], { name: `k${session}-${i}`, confirmed: i });

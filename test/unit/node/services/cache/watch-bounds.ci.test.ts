@@ -1,7 +1,10 @@
 /** Tests that one log entry or response does a bounded amount of work for watches and ephemeral keys. */
 import { expect } from 'chai';
 import { encodeSweepEntry } from '../../../../../node/engine/log-entries.js';
+import { RULES_V5 } from '../../../../../node/engine/rules.js';
 import { Tables } from '../../../../../node/engine/tables/tables.js';
+import { WORK_ROWS_MAX } from '../../../../../node/engine/tables/work-budget.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../../node/raft/entry-batch.js';
 import { CACHE_LINE_LIMITS } from '../../../../../node/services/cache/limits.js';
 import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
 import { encode } from '../../../../../protocol/encoding/codec.js';
@@ -37,14 +40,36 @@ describe('bounds of watches and ephemeral keys', () => {
       /^cache\.(watches|targets|changes|bindings)[^\0]*\0./s.test(key.toString('latin1')),
     ).length;
 
-  it('recalls 100,000 owned cache lines in steps of 1,000', () => {
+  it('recalls 100,000 owned cache lines in steps of the work budget', () => {
     for (let i = 0; i < 100_000; i++) run(WRITER, 'line.take', [TAKE_MODE.X, 0], `k${i}`);
     const recalls = [run(WATCHER, 'watch.open', [1, 'k', true]).notices.length];
     while (hasDueWork()) recalls.push(shard.advance(0).notices.length);
-    expect(recalls).to.deep.equal(Array(100).fill(1000));
+    expect([Math.max(...recalls), recalls.reduce((sum, count) => sum + count)]).to.deep.equal([WORK_ROWS_MAX, 100_000]);
   });
 
-  it('deletes 20,000 ephemeral keys in steps of 1,000, and leaves no binding', () => {
+  it('recalls 10,000 owned cache lines in steps of 1,000 under rules 5', () => {
+    shard.version = RULES_V5;
+    for (let i = 0; i < 10_000; i++) run(WRITER, 'line.take', [TAKE_MODE.X, 0], `k${i}`);
+    const recalls = [run(WATCHER, 'watch.open', [1, 'k', true]).notices.length];
+    while (hasDueWork()) recalls.push(shard.advance(0).notices.length);
+    expect(recalls).to.deep.equal(Array(10).fill(1000));
+  });
+
+  it('deletes 20,000 ephemeral keys in steps of the work budget, and leaves no binding', () => {
+    const { ephemeral_keys_max } = CACHE_LINE_LIMITS;
+    const keyCount = () => shard.machine.resourceUsage().cache_keys?.held;
+    for (let i = 0; i < ephemeral_keys_max; i++) run(WRITER, 'line.bind', [encode(i), 0, null], `k${i}`);
+    shard.apply(encodeSweepEntry(10, [WRITER]));
+    for (let left = ephemeral_keys_max; hasDueWork(); shard.advance(0)) {
+      const before = left;
+      left = keyCount() ?? 0;
+      expect(before - left).to.be.within(1, WORK_ROWS_MAX);
+    }
+    expect([keyCount(), countRows()]).to.deep.equal([0, 0]);
+  });
+
+  it('deletes 20,000 ephemeral keys in steps of 1,000, and leaves no binding under rules 5', () => {
+    shard.version = RULES_V5;
     const { ephemeral_keys_max } = CACHE_LINE_LIMITS;
     const keyCount = () => shard.machine.resourceUsage().cache_keys?.held;
     for (let i = 0; i < ephemeral_keys_max; i++) run(WRITER, 'line.bind', [encode(i), 0, null], `k${i}`);
@@ -56,21 +81,28 @@ describe('bounds of watches and ephemeral keys', () => {
     expect([countRows(), hasDueWork()]).to.deep.equal([0, false]);
   });
 
-  it('returns a long list of changes in pages, and discards it in steps after the last watch has closed', () => {
-    run(WATCHER, 'watch.open', [1, 'k', true]);
-    let [cursor] = readChanges(null);
-    for (let i = 0; i < 2500; i++) run(WRITER, 'line.write', [encode(i), 0, null], `k${i}`);
-    for (const length of [1000, 1000, 500, 0]) {
-      const [next, startsListing, rows] = readChanges(cursor);
-      expect([startsListing, rows.length]).to.deep.equal([false, length]);
-      cursor = next;
-    }
-    run(WATCHER, 'watch.close', [1]);
-    shard.advance(0);
-    expect(countRows(), '500 changes and their former target').to.equal(501);
-    shard.advance(0);
-    expect([countRows(), hasDueWork()]).to.deep.equal([0, false]);
-  });
+  for (const [condition, rules, rowCounts] of [
+    ['', NEWEST_ENTRY_VERSION, [2016, 1531, 1046, 561, 76, 0]],
+    [' under rules 5', RULES_V5, [501, 0]],
+  ] as const)
+    it(`returns a long list of changes in pages, and discards it in steps after the last watch has closed${condition}`, () => {
+      shard.version = rules;
+      run(WATCHER, 'watch.open', [1, 'k', true]);
+      let [cursor] = readChanges(null);
+      for (let i = 0; i < 2500; i++) run(WRITER, 'line.write', [encode(i), 0, null], `k${i}`);
+      for (const length of [1000, 1000, 500, 0]) {
+        const [next, startsListing, rows] = readChanges(cursor);
+        expect([startsListing, rows.length]).to.deep.equal([false, length]);
+        cursor = next;
+      }
+      run(WATCHER, 'watch.close', [1]);
+      const remaining: number[] = [];
+      while (hasDueWork()) {
+        shard.advance(0);
+        remaining.push(countRows());
+      }
+      expect(remaining).to.deep.equal(rowCounts);
+    });
 
   it('refuses a prefix that would put one key under more than 8 watched prefixes', () => {
     const canWatch = (prefix: string, id: number) => {

@@ -1,6 +1,5 @@
 /** Tests the drains and slow verdicts on the cluster map. */
 import { expect } from 'chai';
-import { RULES_V10 } from '../../../../../node/engine/rules.js';
 import { RELAPSE_WINDOW_MS } from '../../../../../node/services/cluster/avoidances.js';
 import { ClusterMapFixture } from '../../../../support/services/cluster-map-fixture.js';
 
@@ -41,7 +40,6 @@ describe('avoided members on the cluster map', () => {
   it('ignores a verdict of an earlier term, whether it sets or clears, and applies one without a term', () => {
     const judge = (slow: boolean, term: number) => fixture.client.run('member.slow', ['n1', slow, 200, 300, 2, term]);
     const isSlow = () => fixture.map.avoidanceOf('n1') !== undefined;
-    fixture.group.replica.version = RULES_V10;
     fixture.group.replica.term = 3;
     const { changedIndex } = fixture.map;
     judge(true, 2);

@@ -18,7 +18,7 @@ import { ClusterMapFixture, INITIAL_MEMBERS, testMember } from '../../../../supp
 import { anyMapSteps, mapEntries } from '../../../../support/services/map-entries.js';
 import { rebuildingTable } from '../../../../support/services/rebuilding-table.js';
 import { loadRows, rowsOf } from '../../../../support/services/strict-tables.js';
-import { TestReplica } from '../../../../support/services/test-replica.js';
+import { positionAt, startMachine, TestReplica } from '../../../../support/services/test-replica.js';
 
 describe('cluster map', () => {
   it('is empty until the cluster is bootstrapped, and ignores a second bootstrap', () => {
@@ -105,11 +105,12 @@ describe('cluster map', () => {
     await fc.assert(
       fc.property(anyMapSteps, (steps) => {
         const { machine, cluster } = createCoordinationMachine();
+        startMachine(machine);
         const incarnations = new Map<string, string>();
         let before = clusterMapContents(cluster);
         mapEntries(steps).forEach((entry, i) => {
           const changedBefore = cluster.changedIndex;
-          machine.applyEntry(entry, { index: i + 1, term: 1, time: 0 });
+          machine.applyEntry(entry, positionAt(i + 1));
           const now = clusterMapContents(cluster);
           const isUnchanged = JSON.stringify(now) === JSON.stringify(before);
           expect(cluster.changedIndex, 'the change index advances only if the map changed').to.equal(
@@ -147,9 +148,10 @@ describe('cluster map', () => {
         const perturbed = createCoordinationMachine(new Tables(rebuildingTable));
         const tables = new Tables();
         let restarted = createCoordinationMachine(tables);
+        for (const { machine } of [plain, perturbed, restarted]) startMachine(machine);
         mapEntries(steps).forEach((entry, i) => {
           if (i === restart) restarted = restoreFrom(tables);
-          const at = { index: i + 1, term: 1, time: 0 };
+          const at = positionAt(i + 1);
           const applied = plain.machine.applyEntry(entry, at);
           for (const other of [perturbed, restarted])
             expect(other.machine.applyEntry(entry, at)).to.deep.equal(applied);

@@ -2,6 +2,7 @@
 import { expect } from 'chai';
 import { encodeTimestampEntry } from '../../../../../node/engine/log-entries.js';
 import { RULES_V9, RULES_V10 } from '../../../../../node/engine/rules.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../../node/raft/entry-batch.js';
 import { FILE_LIMITS, type FileLimits } from '../../../../../node/services/files/file-service.js';
 import { encodeDescription } from '../../../../../node/services/files/rows.js';
 import { OPERATIONS, type ResultOf } from '../../../../../protocol/schema/operations.js';
@@ -9,8 +10,8 @@ import { RandomChoices } from '../../../../differential/random-choices.js';
 import { FileGroup } from '../../../../support/services/file-group.js';
 import { encodeArgument, responseOf } from '../../../../support/services/test-replica.js';
 
-const createGroup = (limits: Partial<FileLimits> = {}) =>
-  new FileGroup({ files: { ...FILE_LIMITS, ...limits } }, RULES_V9);
+const createGroup = (limits: Partial<FileLimits> = {}, rules?: number) =>
+  new FileGroup({ files: { ...FILE_LIMITS, ...limits } }, rules);
 
 const MODEL_LIMITS = { files_max: 3, paths_max: 4, versions_max: 3, deletedRetention_ms: 40 };
 
@@ -52,68 +53,83 @@ class FileModel {
     file.removedAt = this.now;
     return 'ok';
   }
+
+  move(from: string, to: string, expire_ms: number | undefined, rules: number): string {
+    const file = this.existing(from);
+    if (file === undefined) return 'NO_SUCH_FILE';
+    const expiresAt = expire_ms === undefined ? file.expiresAt : this.now + (expire_ms || Infinity);
+    const losesPermanentVersions = expiresAt < Infinity && this.files.get(to)?.expiresAt === Infinity;
+    if (from === to || (rules >= RULES_V10 && expire_ms === undefined && losesPermanentVersions)) return 'INVALID';
+    const written = this.write(to, file.sizes[0] ?? 0, expiresAt, true);
+    if (written !== 'ok') return written;
+    this.remove(from);
+    if (rules >= RULES_V10) file.sizes.shift();
+    if (file.sizes.length === 0) this.files.delete(from);
+    return 'ok';
+  }
 }
 
 describe('the lifetime of files', () => {
-  it('follows a model through random puts, moves, reverts, removals, purges and expiries', () => {
-    const paths = ['a', 'b', 'c', 'd', 'e'];
-    const outcomes = new Set<string>();
-    for (let seed = 1; seed <= 30; seed++) {
-      const random = new RandomChoices(seed);
-      const [c, model] = [createGroup(MODEL_LIMITS), new FileModel()];
-      const { replica } = c.map.group;
-      const versionsOf = (path: string) => replica.query('file.versions', [path]) as ResultOf<'file.versions'>;
-      for (let size = 1; size <= 100; size++) {
-        const [path = '', other = ''] = [random.pick(paths), random.pick(paths)];
-        const file = model.existing(path);
-        const put = (isConditional: boolean) => () => {
-          const expire_ms = random.pick([undefined, undefined, 0, 10, 60]);
-          const kept = (isConditional && file?.expiresAt) || Infinity;
-          const expiresAt = expire_ms === undefined ? kept : model.now + (expire_ms || Infinity);
-          const ifVersion = isConditional ? (c.files.newest(path)?.number ?? 0) : undefined;
-          return [c.put(path, '', { size, expire_ms, ifVersion }), model.write(path, size, expiresAt)];
-        };
-        const steps = {
-          put: put(false),
-          append: put(true),
-          remove: () => [c.remove(path), model.remove(path)],
-          purge: () => [String(c.purge(path)) === '0' ? 'none' : [], model.files.delete(path) ? 'ok' : 'none'],
-          move() {
-            if (file === undefined || path === other) return [c.move(path, other), file ? 'INVALID' : 'NO_SUCH_FILE'];
-            const expire_ms = random.pick([undefined, 0, 10]);
-            const expiresAt = expire_ms === undefined ? file.expiresAt : model.now + (expire_ms || Infinity);
-            const written = model.write(other, file.sizes[0] ?? 0, expiresAt, true);
-            return [c.move(path, other, undefined, expire_ms), written === 'ok' ? model.remove(path) : written];
-          },
-          revert() {
-            const { sizes, expiresAt } = model.files.get(path) ?? {};
-            const [oldest = 1] = versionsOf(path).at(-1) ?? [];
-            return [
-              c.revert(path, oldest),
-              sizes ? model.write(path, sizes.at(-1) ?? 0, expiresAt ?? 0) : 'NO_SUCH_FILE',
-            ];
-          },
-        };
-        const name = random.pick(['put', 'put', 'append', 'remove', 'purge', 'move', 'revert'] as const);
-        const [actual, expected] = steps[name]();
-        const context = `seed ${seed}, step ${size}: ${name} ${path}`;
-        expect(Array.isArray(actual) ? 'ok' : actual, context).to.equal(expected);
-        outcomes.add(`${name} ${expected}`);
-        const ms = random.pick([0, 0, 1, 9]);
-        c.map.group.wait(ms);
-        model.wait(ms);
-        const listed = (removed: boolean) =>
-          (replica.query('file.scan', ['', '', 9, removed]) as ResultOf<'file.scan'>).map(([[found]]) => found);
-        const sizesOf = (found: string) => versionsOf(found).flatMap(([, bytes, sha256]) => (sha256 ? [bytes] : []));
-        expect([listed(false), listed(true), paths.map(sizesOf)], context).to.deep.equal([
-          paths.filter((found) => model.existing(found)),
-          paths.filter((found) => model.files.has(found) && !model.existing(found)),
-          paths.map((found) => model.files.get(found)?.sizes ?? []),
-        ]);
+  for (const [condition, rules] of [
+    ['', NEWEST_ENTRY_VERSION],
+    [' under rules 9', RULES_V9],
+  ] as const)
+    it(`follows a model through random puts, moves, reverts, removals, purges and expiries${condition}`, () => {
+      const paths = ['a', 'b', 'c', 'd', 'e'];
+      const outcomes = new Set<string>();
+      for (let seed = 1; seed <= 30; seed++) {
+        const random = new RandomChoices(seed);
+        const [c, model] = [createGroup(MODEL_LIMITS, rules), new FileModel()];
+        const { replica } = c.map.group;
+        const versionsOf = (path: string) => replica.query('file.versions', [path]) as ResultOf<'file.versions'>;
+        for (let size = 1; size <= 100; size++) {
+          const [path = '', other = ''] = [random.pick(paths), random.pick(paths)];
+          const file = model.existing(path);
+          const put = (isConditional: boolean) => () => {
+            const expire_ms = random.pick([undefined, undefined, 0, 10, 60]);
+            const kept = (isConditional && file?.expiresAt) || Infinity;
+            const expiresAt = expire_ms === undefined ? kept : model.now + (expire_ms || Infinity);
+            const ifVersion = isConditional ? (c.files.newest(path)?.number ?? 0) : undefined;
+            return [c.put(path, '', { size, expire_ms, ifVersion }), model.write(path, size, expiresAt)];
+          };
+          const steps = {
+            put: put(false),
+            append: put(true),
+            remove: () => [c.remove(path), model.remove(path)],
+            purge: () => [String(c.purge(path)) === '0' ? 'none' : [], model.files.delete(path) ? 'ok' : 'none'],
+            move() {
+              const expire_ms = file === undefined || path === other ? undefined : random.pick([undefined, 0, 10]);
+              return [c.move(path, other, undefined, expire_ms), model.move(path, other, expire_ms, rules)];
+            },
+            revert() {
+              const { sizes, expiresAt } = model.files.get(path) ?? {};
+              const [oldest = 1] = versionsOf(path).at(-1) ?? [];
+              return [
+                c.revert(path, oldest),
+                sizes ? model.write(path, sizes.at(-1) ?? 0, expiresAt ?? 0) : 'NO_SUCH_FILE',
+              ];
+            },
+          };
+          const name = random.pick(['put', 'put', 'append', 'remove', 'purge', 'move', 'revert'] as const);
+          const [actual, expected] = steps[name]();
+          const context = `seed ${seed}, step ${size}: ${name} ${path}`;
+          expect(Array.isArray(actual) ? 'ok' : actual, context).to.equal(expected);
+          outcomes.add(`${name} ${expected}`);
+          const ms = random.pick([0, 0, 1, 9]);
+          c.map.group.wait(ms);
+          model.wait(ms);
+          const listed = (removed: boolean) =>
+            (replica.query('file.scan', ['', '', 9, removed]) as ResultOf<'file.scan'>).map(([[found]]) => found);
+          const sizesOf = (found: string) => versionsOf(found).flatMap(([, bytes, sha256]) => (sha256 ? [bytes] : []));
+          expect([listed(false), listed(true), paths.map(sizesOf)], context).to.deep.equal([
+            paths.filter((found) => model.existing(found)),
+            paths.filter((found) => model.files.has(found) && !model.existing(found)),
+            paths.map((found) => model.files.get(found)?.sizes ?? []),
+          ]);
+        }
       }
-    }
-    expect([...outcomes]).to.include.members(['put FILE_LIMIT', 'move FILE_LIMIT', 'revert FILE_LIMIT', 'purge ok']);
-  });
+      expect([...outcomes]).to.include.members(['put FILE_LIMIT', 'move FILE_LIMIT', 'revert FILE_LIMIT', 'purge ok']);
+    });
 
   it('hides all files that expire together at once, and deletes their rows over several log entries', () => {
     const c = createGroup();
@@ -187,7 +203,7 @@ describe('the lifetime of files', () => {
 
 describe('the old path of a moved file', () => {
   for (const [title, rules, once, twice] of [
-    ['keeps only the earlier versions', RULES_V10, [], ['6 removed', '4 of 3 bytes']],
+    ['keeps only the earlier versions', NEWEST_ENTRY_VERSION, [], ['6 removed', '4 of 3 bytes']],
     [
       'keeps the moved version under the rules of 0.9.0',
       RULES_V9,
@@ -217,16 +233,16 @@ describe('a move of a file that expires', () => {
   }
 
   it('is refused if the destination has permanent versions, even of a removed file', () => {
-    const c = prepare(RULES_V10);
+    const c = prepare(NEWEST_ENTRY_VERSION);
     expect([c.move('from', 'to'), c.list(), expiresOf(c)]).to.deep.equal(['INVALID', ['from', 'to'], null]);
     c.remove('to');
     expect(c.move('from', 'to')).to.equal('INVALID');
   });
 
   for (const [condition, rules, old_ms, named_ms, lifetime_ms] of [
-    ['the caller asks for no expiry', RULES_V10, undefined, 0, null],
-    ['the caller names a lifetime', RULES_V10, undefined, 7, 7],
-    ['the destination expires too', RULES_V10, 9, undefined, 50],
+    ['the caller asks for no expiry', NEWEST_ENTRY_VERSION, undefined, 0, null],
+    ['the caller names a lifetime', NEWEST_ENTRY_VERSION, undefined, 7, 7],
+    ['the destination expires too', NEWEST_ENTRY_VERSION, 9, undefined, 50],
     ['the log entry has the rules of 0.9.0', RULES_V9, undefined, undefined, 50],
   ] as const)
     it(`succeeds if ${condition}`, () => {
@@ -236,23 +252,24 @@ describe('a move of a file that expires', () => {
 });
 
 describe('a revert to a version whose contents no node has', () => {
-  it('is refused, except under the rules of 0.9.0', () => {
-    const outcomes = [RULES_V9, RULES_V10].map((rules) => {
+  for (const [title, rules, outcome] of [
+    ['is refused', NEWEST_ENTRY_VERSION, 'NO_COPY'],
+    ['succeeds under the rules of 0.9.0', RULES_V9, [3]],
+  ] as const)
+    it(title, () => {
       const c = new FileGroup({}, rules);
       c.put('x', 'lost');
       c.put('x', 'intact');
       for (const node of ['n1', 'n2', 'n3']) c.reportHeldVersions(node, 2, 1);
-      return c.revert('x', 1);
+      expect(c.revert('x', 1)).to.deep.equal(outcome);
     });
-    expect(outcomes).to.deep.equal([[3], 'NO_COPY']);
-  });
 });
 
 describe('the modification time of a path', () => {
   const START = 1e12 + 200;
   const dateOf = (c: FileGroup, path = 'x') =>
     (c.map.group.replica.query('file.stat', [path, 0]) as ResultOf<'file.stat'>)?.[2][0] ?? 0;
-  function prepare(rules = RULES_V10): FileGroup {
+  function prepare(rules = NEWEST_ENTRY_VERSION): FileGroup {
     const c = new FileGroup({}, rules);
     c.map.applyEntry(encodeTimestampEntry(START, false));
     c.put('x', 'one', { expire_ms: 5000 });

@@ -6,7 +6,9 @@ import {
   encodeCommandEntry,
   encodeTimestampEntry,
 } from '../../../../../node/engine/log-entries.js';
+import { RULES_V8 } from '../../../../../node/engine/rules.js';
 import { Tables } from '../../../../../node/engine/tables/tables.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../../node/raft/entry-batch.js';
 import { FILE_LIMITS } from '../../../../../node/services/files/file-service.js';
 import { createCoordinationMachine } from '../../../../../node/state-machine/create-machines.js';
 import { fileMajoritySize } from '../../../../../protocol/schema/primitives/replication.js';
@@ -16,7 +18,7 @@ import { openSessionEntry } from '../../../../support/services/entry-arbitraries
 import { FileGroup, hashOfText } from '../../../../support/services/file-group.js';
 import { rebuildingTable } from '../../../../support/services/rebuilding-table.js';
 import { loadRows, rowsOf } from '../../../../support/services/strict-tables.js';
-import { commandEnvelope, TestReplica } from '../../../../support/services/test-replica.js';
+import { commandEnvelope, positionAt, startMachine, TestReplica } from '../../../../support/services/test-replica.js';
 
 const HOUR_MS = 3_600_000;
 
@@ -57,7 +59,36 @@ describe('file metadata', () => {
   });
 
   it("keeps a version's content type and attributes for as long as the version exists, including after a move", () => {
-    const c = new FileGroup({ files: { ...FILE_LIMITS, versions_max: 2, described_max: 4 } });
+    const c = new FileGroup({ files: { ...FILE_LIMITS, versions_max: 2 } });
+    c.put('x', 'one', { type: 'text/plain' });
+    expect([c.descriptionOf('x'), c.descriptionOf('y')]).to.deep.equal(['text/plain by ada', undefined]);
+    c.put('x', 'one, two', { ifVersion: 1 });
+    expect(c.descriptionOf('x'), 'a conditional put, such as an append, inherits the description').to.equal(
+      'text/plain by ada',
+    );
+    c.move('x', 'y');
+    expect(c.descriptionOf('y')).to.equal('text/plain by ada');
+    c.put('x', 'three');
+    expect([c.descriptionOf('x'), c.descriptionOf('x', 1), c.descriptionOf('x', 2)]).to.deep.equal([
+      '',
+      'text/plain by ada',
+      undefined,
+    ]);
+  });
+
+  it('limits the total size of descriptions, and frees that of a dropped version', () => {
+    const sample = new FileGroup();
+    sample.put('x', '', { type: 'a/b' });
+    const c = new FileGroup({
+      files: { ...FILE_LIMITS, versions_max: 1, description_bytes_max: 2 * sample.files.descriptionOf(1).length },
+    });
+    expect(['a', 'b', 'c'].map((path) => c.put(path, '', { type: 'a/b' }))).to.deep.equal([[1], [2], 'FILE_LIMIT']);
+    c.put('a', 'plain');
+    expect(c.put('c', '', { type: 'a/b' })).to.deep.equal([4]);
+  });
+
+  it('keeps descriptions at the old path of a move, and limits their number, under rules 8', () => {
+    const c = new FileGroup({ files: { ...FILE_LIMITS, versions_max: 2, described_max: 4 } }, RULES_V8);
     c.put('x', 'one', { type: 'text/plain' });
     expect([c.descriptionOf('x'), c.descriptionOf('y')]).to.deep.equal(['text/plain by ada', undefined]);
     c.put('x', 'one, two', { ifVersion: 1 });
@@ -78,7 +109,7 @@ describe('file metadata', () => {
   });
 
   it('can restore a removed file during the retention period, and forgets it afterwards', () => {
-    const c = new FileGroup({ files: { ...FILE_LIMITS, files_max: 1, deletedRetention_ms: HOUR_MS } });
+    const c = new FileGroup({ files: { ...FILE_LIMITS, files_max: 1, paths_max: 1, deletedRetention_ms: HOUR_MS } });
     c.put('x', 'one');
     c.remove('x');
     expect(c.versions('x')).to.deep.equal(['2 removed', '1 of 3 bytes']);
@@ -91,6 +122,17 @@ describe('file metadata', () => {
     c.map.group.wait(HOUR_MS);
     expect([c.versions('x'), c.put('y', 'two')]).to.deep.equal([[], [5]]);
   });
+
+  for (const [title, rules, response] of [
+    ['does not count a removed file toward the limit of files', NEWEST_ENTRY_VERSION, [3]],
+    ['counts a removed file toward the limit of files under rules 8', RULES_V8, 'FILE_LIMIT'],
+  ] as const)
+    it(title, () => {
+      const c = new FileGroup({ files: { ...FILE_LIMITS, files_max: 1 } }, rules);
+      c.put('x', 'one');
+      c.remove('x');
+      expect(c.put('y', 'two')).to.deep.equal(response);
+    });
 
   it("counts cluster downtime towards a file's age and a removed file's retention period", () => {
     const c = new FileGroup({ files: { ...FILE_LIMITS, deletedRetention_ms: 10 * HOUR_MS } });
@@ -113,7 +155,7 @@ describe('file metadata', () => {
     expect(c.versions('y')).to.deep.equal([]);
   });
 
-  it('moves a file atomically, and keeps its earlier versions at the old path', () => {
+  it('moves a file atomically, and keeps the earlier versions of its destination', () => {
     const c = new FileGroup();
     c.put('x', 'one');
     c.put('y', 'two');
@@ -127,10 +169,7 @@ describe('file metadata', () => {
       undefined,
       'version 4 of 3 bytes on n1 n2 n3',
     ]);
-    expect([c.versions('x'), c.versions('y')]).to.deep.equal([
-      ['3 removed', '1 of 3 bytes'],
-      ['4 of 3 bytes', '2 of 3 bytes'],
-    ]);
+    expect([c.versions('x'), c.versions('y')]).to.deep.equal([[], ['4 of 3 bytes', '2 of 3 bytes']]);
   });
 
   it('applies a conditional put or remove only if the current version matches', () => {
@@ -232,6 +271,7 @@ describe('file metadata', () => {
             openSessionEntry('cli', 10_000),
             encodeBootstrapEntry('test#1', 4, 3, INITIAL_MEMBERS.map(testMember)),
           ];
+          for (const { machine } of [plain, perturbed, restarted]) startMachine(machine);
           const all = [...setupEntries.map((entry) => [entry, 0] as const), ...entries];
           for (const [i, [entry, ms]] of all.entries()) {
             if (i === restart) {
@@ -242,7 +282,7 @@ describe('file metadata', () => {
               restarted.machine.onRestored(time);
             }
             time += ms;
-            const at = { index: i + 1, term: 1, time };
+            const at = positionAt(i + 1, time);
             const applied = plain.machine.applyEntry(entry, at);
             expect(perturbed.machine.applyEntry(entry, at)).to.deep.equal(applied);
             expect(restarted.machine.applyEntry(entry, at)).to.deep.equal(applied);

@@ -1,7 +1,7 @@
 /** Tests leases, which are lock holds without a session, and the revocation of leases and lock delays. */
 
 import { expect } from 'chai';
-import { RULES_V6, RULES_V7 } from '../../../../../node/engine/rules.js';
+import { RULES_V6 } from '../../../../../node/engine/rules.js';
 import { LEASE_ACQUIRE_PARAMS, LOCK_MODES } from '../../../../../protocol/schema/services/locks.js';
 import {
   type CommandHandle,
@@ -31,7 +31,6 @@ describe('lock leases', () => {
 
   beforeEach(() => {
     ({ group, a, b, c } = createThreeSessions());
-    group.replica.version = RULES_V7;
   });
 
   const holders = (): string[] => group.findLock('k')?.holders ?? [];
@@ -160,7 +159,6 @@ describe('lock leases', () => {
 
     it('rejects a renewal while a revocation of many holders has not reached the lease', () => {
       const busy = new LockGroup({}, { work_rows_max: 4 });
-      busy.replica.version = RULES_V7;
       const session = busy.openSession();
       const leases = Array.from({ length: 40 }, (_, i) => lease(session, { id: `${i}`, mode: LOCK_MODES.s }));
       session.revoke('k', 500);
@@ -176,8 +174,7 @@ describe('lock leases', () => {
     });
 
     it('leaves a lock delay in a log of release 0.5.0', () => {
-      const old = createThreeSessions();
-      old.group.replica.version = RULES_V6;
+      const old = createThreeSessions(RULES_V6);
       old.a.acquire('k', { delay: 3_600_000 });
       old.group.expire(old.a);
       old.b.revoke('k');

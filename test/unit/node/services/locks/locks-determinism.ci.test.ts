@@ -7,6 +7,7 @@ import { anyLockSteps, lockEntries } from '../../../../support/services/lock-ent
 import { LockGroup } from '../../../../support/services/lock-fixture.js';
 import { rebuildingTable } from '../../../../support/services/rebuilding-table.js';
 import { loadRows, rowsOf } from '../../../../support/services/strict-tables.js';
+import { positionAt, startMachine } from '../../../../support/services/test-replica.js';
 
 describe('replica determinism of locks and semaphores', () => {
   it('produces the same outcomes, state and deadline on every replica', async () => {
@@ -16,6 +17,7 @@ describe('replica determinism of locks and semaphores', () => {
         const shuffled = createCoordinationMachine(new Tables(rebuildingTable));
         let tables = new Tables();
         let restarted = createCoordinationMachine(tables);
+        for (const { machine } of [reference, shuffled, restarted]) startMachine(machine);
         let time = 0;
         lockEntries(list).forEach(([entry, ms], i) => {
           if (i === restart) {
@@ -26,7 +28,7 @@ describe('replica determinism of locks and semaphores', () => {
             restarted.machine.onRestored(time);
           }
           time += ms;
-          const at = { index: i + 1, term: 1, time };
+          const at = positionAt(i + 1, time);
           const applied = reference.machine.applyEntry(entry, at);
           expect(shuffled.machine.applyEntry(entry, at)).to.deep.equal(applied);
           expect(restarted.machine.applyEntry(entry, at)).to.deep.equal(applied);

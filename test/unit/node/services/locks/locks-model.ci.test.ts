@@ -3,7 +3,8 @@
  */
 import { expect } from 'chai';
 import * as fc from 'fast-check';
-import { RULES_V9, RULES_V10 } from '../../../../../node/engine/rules.js';
+import { RULES_V9 } from '../../../../../node/engine/rules.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../../node/raft/entry-batch.js';
 import { LOCK_EVENT_KINDS } from '../../../../../protocol/schema/services/locks.js';
 import {
   type CommandHandle,
@@ -127,7 +128,7 @@ class ServiceAndModel {
   readonly pendingCommands = new Map<string, CommandHandle>();
   readonly #highestTokenByLock = new Map<string, number>();
 
-  constructor(rulesVersion = RULES_V10) {
+  constructor(rulesVersion = NEWEST_ENTRY_VERSION) {
     this.model = new LockModel(rulesVersion);
     this.group.replica.version = rulesVersion;
     // The model subtracts downtime from cluster times, which must stay positive.
@@ -278,18 +279,22 @@ function toModelOutcome(request: CommandHandle): unknown {
 }
 
 describe('lock service under random operations', () => {
-  it('matches the reference model and maintains its invariants', async () => {
-    expect(LOCK_EVENT_KINDS).to.deep.equal({ held_too_long: 1, revoked: 2, asked: 3 });
-    expect(modeLetter(3)).to.equal('x');
-    await fc.assert(
-      fc.property(anyTimedSteps, fc.constantFrom(RULES_V9, RULES_V10), (list, rulesVersion) => {
-        const pair = new ServiceAndModel(rulesVersion);
-        for (const item of list) pair.applyStep(item);
-        pair.expectCleanEnd();
-      }),
-      { numRuns: 200 },
-    );
-  });
+  for (const [condition, rulesVersion] of [
+    ['', NEWEST_ENTRY_VERSION],
+    [' under rules 9', RULES_V9],
+  ] as const)
+    it(`matches the reference model and maintains its invariants${condition}`, async () => {
+      expect(LOCK_EVENT_KINDS).to.deep.equal({ held_too_long: 1, revoked: 2, asked: 3 });
+      expect(modeLetter(3)).to.equal('x');
+      await fc.assert(
+        fc.property(anyTimedSteps, (list) => {
+          const pair = new ServiceAndModel(rulesVersion);
+          for (const item of list) pair.applyStep(item);
+          pair.expectCleanEnd();
+        }),
+        { numRuns: 100 },
+      );
+    });
 
   it('detects exactly the real deadlocks among many owners', async () => {
     await fc.assert(

@@ -3,7 +3,8 @@
  * time.
  */
 import { expect } from 'chai';
-import { encodeTickEntry } from '../../../../../node/engine/log-entries.js';
+import { RULES_V5 } from '../../../../../node/engine/rules.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../../node/raft/entry-batch.js';
 import { LockGroup, type LockSession } from '../../../../support/services/lock-fixture.js';
 
 /**
@@ -29,44 +30,59 @@ describe('lock service with thousands of waiters', () => {
     expect(workStepCount(group)).to.equal(10_000);
   });
 
-  it('grants all shared waiters together', () => {
-    const group = new LockGroup();
-    const sessionAt = openSessionPool(group, 20);
-    sessionAt(0).acquire('hot');
-    for (let i = 0; i < 10_000; i++) sessionAt(i).acquire('hot:s', { owner: 10 + i, wait: 100_000 });
-    sessionAt(0).release('hot');
-    expect(group.resourceUsage()).to.deep.equal({ locks: 1, lock_holds: 10_000, lock_session_holds: 500 });
-    expect(workStepCount(group)).to.equal(10_000);
-    // Queue an exclusive waiter behind the sharers, and more shared waiters behind it.
-    sessionAt(0).acquire('hot', { owner: 1, wait: 100_000 });
-    for (let i = 0; i < 1000; i++) sessionAt(i).acquire('hot:s', { owner: 20_000 + i, wait: 100_000 });
-    for (let i = 0; i < 9000; i++) sessionAt(i).release('hot', { owner: 10 + i });
-    expect(workStepCount(group), 'each release examines only the first waiter').to.be.at.most(10_000 + 9000);
-  });
+  // Each of the 79 further entries examines again the waiter at which its predecessor stopped.
+  for (const [condition, rules, grantChecks] of [
+    [', in several entries', NEWEST_ENTRY_VERSION, 10_079],
+    [', in one entry under rules 5', RULES_V5, 10_000],
+  ] as const) {
+    function finishDueWork(group: LockGroup): void {
+      expect(group.replica.machine.hasDueWork).to.equal(rules > RULES_V5);
+      while (group.replica.machine.hasDueWork) group.wait(0);
+    }
 
-  it('times out simultaneous waiters in a linear number of steps', () => {
-    const group = new LockGroup();
-    const sessionAt = openSessionPool(group, 20);
-    sessionAt(0).acquire('hot:s');
-    sessionAt(1).acquire('hot', { wait: 2000 });
-    for (let i = 0; i < 10_000; i++) sessionAt(i).acquire(i % 2 === 0 ? 'hot:u' : 'hot', { owner: 10 + i, wait: 1000 });
-    group.wait(1000);
-    expect(group.resourceUsage()).to.deep.equal({ locks: 1, lock_holds: 1, lock_session_holds: 1, lock_waiters: 1 });
-    expect(workStepCount(group)).to.be.at.most(30_000);
-  });
+    it(`grants all shared waiters without further commands${condition}`, () => {
+      const group = new LockGroup({}, {}, rules);
+      const sessionAt = openSessionPool(group, 20);
+      sessionAt(0).acquire('hot');
+      for (let i = 0; i < 10_000; i++) sessionAt(i).acquire('hot:s', { owner: 10 + i, wait: 100_000 });
+      sessionAt(0).release('hot');
+      finishDueWork(group);
+      expect(group.resourceUsage()).to.deep.equal({ locks: 1, lock_holds: 10_000, lock_session_holds: 500 });
+      expect(workStepCount(group)).to.equal(grantChecks);
+      // Queue an exclusive waiter behind the sharers, and more shared waiters behind it.
+      sessionAt(0).acquire('hot', { owner: 1, wait: 100_000 });
+      for (let i = 0; i < 1000; i++) sessionAt(i).acquire('hot:s', { owner: 20_000 + i, wait: 100_000 });
+      for (let i = 0; i < 9000; i++) sessionAt(i).release('hot', { owner: 10 + i });
+      expect(workStepCount(group), 'each release examines only the first waiter').to.be.at.most(grantChecks + 9000);
+    });
 
-  it('does not rescan the wait queue when a waiter leaves, even if the holder waits for another lock', () => {
-    const group = new LockGroup();
-    const sessionAt = openSessionPool(group, 10);
-    const holder = group.openSession();
-    group.openSession().acquire('other');
-    holder.acquire('hot');
-    holder.acquire('other', { wait: 100_000 });
-    for (let i = 0; i < 5000; i++) sessionAt(i).acquire('hot:s', { owner: 10 + i, wait: 1000 });
-    group.wait(1000);
-    expect(group.resourceUsage()).to.deep.equal({ locks: 2, lock_holds: 2, lock_session_holds: 2, lock_waiters: 1 });
-    expect(workStepCount(group)).to.be.at.most(20_000);
-  });
+    it(`times out simultaneous waiters in a linear number of steps${condition}`, () => {
+      const group = new LockGroup({}, {}, rules);
+      const sessionAt = openSessionPool(group, 20);
+      sessionAt(0).acquire('hot:s');
+      sessionAt(1).acquire('hot', { wait: 2000 });
+      for (let i = 0; i < 10_000; i++)
+        sessionAt(i).acquire(i % 2 === 0 ? 'hot:u' : 'hot', { owner: 10 + i, wait: 1000 });
+      group.wait(1000);
+      finishDueWork(group);
+      expect(group.resourceUsage()).to.deep.equal({ locks: 1, lock_holds: 1, lock_session_holds: 1, lock_waiters: 1 });
+      expect(workStepCount(group)).to.be.at.most(30_000);
+    });
+
+    it(`does not rescan the wait queue when a waiter leaves, even if the holder waits for another lock${condition}`, () => {
+      const group = new LockGroup({}, {}, rules);
+      const sessionAt = openSessionPool(group, 10);
+      const holder = group.openSession();
+      group.openSession().acquire('other');
+      holder.acquire('hot');
+      holder.acquire('other', { wait: 100_000 });
+      for (let i = 0; i < 5000; i++) sessionAt(i).acquire('hot:s', { owner: 10 + i, wait: 1000 });
+      group.wait(1000);
+      finishDueWork(group);
+      expect(group.resourceUsage()).to.deep.equal({ locks: 2, lock_holds: 2, lock_session_holds: 2, lock_waiters: 1 });
+      expect(workStepCount(group)).to.be.at.most(20_000);
+    });
+  }
 
   it('searches for deadlocks in a few steps per waiter, even if each waiter holds a contended lock', () => {
     const count = 4000;
@@ -102,12 +118,6 @@ describe('lock service with thousands of waiters', () => {
 
   it('fails a request that closes thousands of cycles, instead of searching for each cycle', () => {
     const group = new LockGroup();
-    group.replica.machine.applyEntry(encodeTickEntry(), {
-      index: ++group.replica.index,
-      term: 1,
-      time: group.replica.time,
-      version: 4,
-    });
     const sessionAt = openSessionPool(group, 10);
     const oldest = group.openSession();
     oldest.acquire('first');

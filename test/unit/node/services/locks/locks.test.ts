@@ -1,5 +1,7 @@
 /** Tests lock grants, wait order, fencing tokens, release and limits. */
 import { expect } from 'chai';
+import { RULES_V5 } from '../../../../../node/engine/rules.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../../node/raft/entry-batch.js';
 import { LIMITS } from '../../../../../protocol/limits.js';
 import { createThreeSessions, LockGroup } from '../../../../support/services/lock-fixture.js';
 
@@ -262,7 +264,7 @@ describe('lock service', () => {
       expect(firstSession.acquire('a:s').status, 'a reentrant acquire adds no hold').to.be.an('array');
     });
 
-    it('limits the number of waiters per lock, in total and per session', () => {
+    it('limits the number of waiters per lock and in total', () => {
       const limited = new LockGroup({ lock_queue_max: 2, lock_waiters_max: 3 });
       const firstSession = limited.openSession();
       firstSession.acquire('a', 'b');
@@ -270,9 +272,18 @@ describe('lock service', () => {
       expect(firstSession.acquire('a', { owner: 4, wait: 100 }).status).to.equal('WAIT_LIMIT');
       expect(firstSession.acquire('b', { owner: 4, wait: 100 }).status).to.equal('PENDING');
       expect(firstSession.acquire('b', { owner: 5, wait: 100 }).status).to.equal('WAIT_LIMIT');
-      a.acquire('k');
-      for (let i = 0; i < LIMITS.window_max; i++) b.acquire('k', { owner: i, wait: 1000 });
-      expect(b.acquire('k', { owner: 5000, wait: 1000 }).status).to.equal('WAIT_LIMIT');
     });
+
+    for (const [title, rules, waiters_max] of [
+      ['limits a session to 8,192 waiters', NEWEST_ENTRY_VERSION, 8192],
+      ['limits a session to 1,024 waiters under rules 5', RULES_V5, 1024],
+    ] as const)
+      it(title, () => {
+        const { a, b } = createThreeSessions(rules);
+        a.acquire('k');
+        for (let owner = 1; owner < waiters_max; owner++) b.acquire('k', { owner, wait: 1000 });
+        const statuses = [10_000, 10_001].map((owner) => b.acquire('k', { owner, wait: 1000 }).status);
+        expect(statuses).to.deep.equal(['PENDING', 'WAIT_LIMIT']);
+      });
   });
 });

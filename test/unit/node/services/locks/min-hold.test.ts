@@ -1,6 +1,7 @@
 /** Tests minimum holds, which keep a lock unavailable for a time after its grant, however the hold ends. */
 import { expect } from 'chai';
-import { RULES_V9, RULES_V10 } from '../../../../../node/engine/rules.js';
+import { RULES_V9 } from '../../../../../node/engine/rules.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../../node/raft/entry-batch.js';
 import { HOLD_ROW, LOCK_ROW, REQUEST_ROW } from '../../../../../node/services/locks/row-formats.js';
 import { LOCK_MODES } from '../../../../../protocol/schema/services/locks.js';
 import { createThreeSessions, type LockSession } from '../../../../support/services/lock-fixture.js';
@@ -10,8 +11,7 @@ const minHold = 5000;
 
 /** Creates a group whose wall-clock timeline is ahead of its cluster time, so that a mix-up of the two shows. */
 function createGroup(rulesVersion: number): void {
-  ({ group, a, b, c } = createThreeSessions());
-  group.replica.version = rulesVersion;
+  ({ group, a, b, c } = createThreeSessions(rulesVersion));
   group.addDowntime(0);
   group.addDowntime(1_000_000);
 }
@@ -163,7 +163,7 @@ function testMinHolds(rulesVersion: number): void {
   });
 }
 
-describe('the minimum hold of a lock', () => testMinHolds(RULES_V10));
+describe('the minimum hold of a lock', () => testMinHolds(NEWEST_ENTRY_VERSION));
 
 describe('the minimum hold of a lock under the rules of 0.9.0', () => {
   testMinHolds(RULES_V9);
@@ -179,7 +179,7 @@ describe('the minimum hold of a lock under the rules of 0.9.0', () => {
   it('stays on cluster time after the rules switch if its hold has already ended', () => {
     a.acquire('k', { minHold });
     a.release('k');
-    group.replica.version = RULES_V10;
+    group.replica.version = NEWEST_ENTRY_VERSION;
     group.addDowntime(minHold);
     expectFreeAfter(minHold);
   });
@@ -187,7 +187,7 @@ describe('the minimum hold of a lock under the rules of 0.9.0', () => {
   it('moves to the wall-clock timeline if its hold ends after the rules switch', () => {
     a.acquire('k', { minHold });
     group.wait(1000);
-    group.replica.version = RULES_V10;
+    group.replica.version = NEWEST_ENTRY_VERSION;
     a.acquire('k', { minHold: 1 });
     a.release('k');
     group.addDowntime(1000);
@@ -196,7 +196,7 @@ describe('the minimum hold of a lock under the rules of 0.9.0', () => {
 });
 
 describe('the minimum hold of a lock during an outage', () => {
-  beforeEach(() => createGroup(RULES_V10));
+  beforeEach(() => createGroup(NEWEST_ENTRY_VERSION));
 
   const delayLeft = () => (group.replica.query('lock.find', ['k']) as unknown[]).at(-1);
 

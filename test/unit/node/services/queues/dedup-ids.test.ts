@@ -3,10 +3,12 @@
  */
 import { expect } from 'chai';
 import * as fc from 'fast-check';
+import { RULES_V3 } from '../../../../../node/engine/rules.js';
 import { HashIndex } from '../../../../../node/services/queues/deduplication/hash-index.js';
 import { encode } from '../../../../../protocol/encoding/codec.js';
 import type { ArgumentOf } from '../../../../../protocol/schema/operations.js';
 import { createQueueShard, PRODUCER, WORKER_A } from '../../../../support/services/queue-shard-fixture.js';
+import { VERSION_OF_0_1_0 } from '../../../../support/services/test-replica.js';
 
 const DEDUP_WINDOW_MS = 300_000;
 
@@ -50,24 +52,33 @@ describe('message deduplication by ID', () => {
     const { replica, ask, produce } = createQueueShard({ dedup_bytes_max: 140 });
     for (const i of [1, 2]) produce(i, { dedup: `order-${i}` });
     replica.advance(1000);
-    ask(PRODUCER, 'queue.set', [null, null, null, 1000, null]);
+    ask(PRODUCER, 'queue.configure', [[['dedup_window_ms', 1000]]]);
     expect(produce(3, { dedup: 'a longer id than that of the two together' })).to.deep.equal([[3, false]]);
     expect(produce(1, { dedup: 'order-1' })).to.equal('QUEUE_FULL');
   });
 
-  it('keeps IDs when the queue is purged, and forgets them when the window is set to 0', () => {
-    const { ask, produce, tables } = createQueueShard();
+  it('keeps the IDs of completed jobs when the queue is purged, and forgets them when the window is set to 0', () => {
+    const { ask, produce, consume, ack, purge, tables } = createQueueShard();
     produce('a', { dedup: 'order-7' });
-    ask(PRODUCER, 'queue.purge', ['']);
+    consume(WORKER_A);
+    ack(WORKER_A, 1, 1);
+    purge();
     expect(produce('a', { dedup: 'order-7' }), 'a purge keeps the IDs').to.deep.equal([[1, true]]);
-    for (const window of [0, DEDUP_WINDOW_MS]) ask(PRODUCER, 'queue.set', [null, null, null, window, null]);
+    for (const window of [0, DEDUP_WINDOW_MS]) ask(PRODUCER, 'queue.configure', [[['dedup_window_ms', window]]]);
     expect(produce('a', { dedup: 'order-7' })).to.deep.equal([[2, false]]);
     expect(produce('a', { dedup: 'order-7' })).to.deep.equal([[2, true]]);
     expect([...tables.rows()].filter(([key]) => key.includes('queues.forgotten'))).to.have.length(0);
   });
 
-  it("applies the previous release's shard-wide ID limit while a member may run that release", () => {
-    const { ask, produce, tables } = createQueueShard({ dedup_ids_max: 1 }, true);
+  it('keeps the IDs of purged jobs under the rules of release 0.2.0', () => {
+    const { ask, produce } = createQueueShard({}, RULES_V3);
+    produce('a', { dedup: 'order-7' });
+    ask(PRODUCER, 'queue.purge', ['']);
+    expect(produce('a', { dedup: 'order-7' })).to.deep.equal([[1, true]]);
+  });
+
+  it('applies a shard-wide ID limit under the rules of release 0.1.0', () => {
+    const { ask, produce, tables } = createQueueShard({ dedup_ids_max: 1 }, VERSION_OF_0_1_0);
     produce('a', { dedup: 'order-7' });
     expect([produce('a', { dedup: 'order-7' }), tables.version]).to.deep.equal([[[1, true]], 3]);
     expect(ask(PRODUCER, 'queue.produce', [[[encode('x'), 0, 4, 'order-1', 0]], 0], 'mail')).to.equal('QUEUE_FULL');
@@ -115,12 +126,12 @@ describe('recurring message with a deduplication ID', () => {
     expect(consume(WORKER_A, 9, HOUR_MS)).to.deep.equal([[3, 'tick', 1, 0]]);
   });
 
-  it('keeps its first definition while a member may run the previous release, and can be replaced afterwards', () => {
-    const { produce, stop, states } = createQueueShard({}, true);
+  it('keeps its first definition under the rules of release 0.1.0, and can be replaced after the upgrade', () => {
+    const { produce, switchRules, states } = createQueueShard({}, VERSION_OF_0_1_0);
     produce('old', { every_ms: HOUR_MS, dedup: 'report' });
     produce('once', { dedup: 'other' });
     expect(produce('new', { every_ms: 1000, dedup: 'report' })).to.deep.equal([[1, true]]);
-    stop(0);
+    switchRules();
     expect(produce('new', { every_ms: 1000, dedup: 'report' })).to.deep.equal([[3, false]]);
     expect(produce('often', { every_ms: 1000, dedup: 'other' }), 'added alongside the one-time message').to.deep.equal([
       [4, false],

@@ -1,7 +1,6 @@
 /** Tests the effects of `pressure` entries, and which commands can use the reserve of a full disk. */
 import { expect } from 'chai';
 import { encodePressureEntry } from '../../../../../node/engine/log-entries.js';
-import { RULES_V6 } from '../../../../../node/engine/rules.js';
 import { spaceUseOf } from '../../../../../node/requests/space-use.js';
 import { encode } from '../../../../../protocol/encoding/codec.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../../../../protocol/schema/operations.js';
@@ -29,7 +28,6 @@ describe('a shard that lacks disk space', () => {
 
   beforeEach(() => {
     shard = createQueueShard();
-    shard.switchRules(RULES_V6);
     for (const value of 'abc') shard.produce(value);
   });
 

@@ -1,6 +1,5 @@
 /** Tests the field `detach` of `queue.update` in a shard's state machine. */
 import { expect } from 'chai';
-import { RULES_V5 } from '../../../../../node/engine/rules.js';
 import { encode } from '../../../../../protocol/encoding/codec.js';
 import type { ResultOf } from '../../../../../protocol/schema/operations.js';
 import type { DeadChildPolicy } from '../../../../../protocol/schema/services/queues/flows.js';
@@ -12,7 +11,6 @@ const PARENT = 1;
 /** The children have the IDs from 2 on. */
 function createFlow(...policies: DeadChildPolicy[]) {
   const shard = createQueueShard();
-  shard.switchRules(RULES_V5);
   const children = policies.map((policy): AddressedJob => ['jobs', encode('child'), [['parent', [0, policy]]]]);
   shard.ask(PRODUCER, 'queue.commit', [[], [['jobs', encode('parent'), []], ...children]]);
   return {

@@ -1,7 +1,7 @@
 /** Tests flows in a shard's state machine. */
 import { expect } from 'chai';
-import { encodeTickEntry } from '../../../../../node/engine/log-entries.js';
-import { RULES_V4, RULES_V10 } from '../../../../../node/engine/rules.js';
+import { RULES_V4, RULES_V5, RULES_V9 } from '../../../../../node/engine/rules.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../../node/raft/entry-batch.js';
 import type { QueueLimits } from '../../../../../node/services/queues/core/limits.js';
 import { ShardQueueService } from '../../../../../node/services/queues/queues.js';
 import { decode, encode } from '../../../../../protocol/encoding/codec.js';
@@ -22,15 +22,9 @@ const root = (...options: JobOptionEntry[]): AddressedJob => [PARENTS, encode('r
 const child = (onDead: DeadChildPolicy = 'fail', parent = 0, queue = CHILDREN, ...options: JobOptionEntry[]) =>
   [queue, encode('child'), [['parent', [parent, onDead]], ...options]] as AddressedJob;
 
-function createFlowShard(limits: Partial<QueueLimits> = {}, version = RULES_V4) {
-  const shard = createQueueShard(limits);
+function createFlowShard(limits: Partial<QueueLimits> = {}, version = NEWEST_ENTRY_VERSION) {
+  const shard = createQueueShard(limits, version);
   const { ask, run, replica } = shard;
-  replica.machine.applyEntry(encodeTickEntry(), {
-    index: ++replica.index,
-    term: 1,
-    time: replica.time,
-    version,
-  });
   const peek = (queue: string) => replica.query('queue.peek', ['', 9, 0, 1000], queue) as ResultOf<'queue.peek'>;
   /** Delivers the next message of a queue, and returns its receipt. */
   const take = (queue: string): [number, number] => {
@@ -47,7 +41,10 @@ function createFlowShard(limits: Partial<QueueLimits> = {}, version = RULES_V4) 
     complete: (value: unknown = 1, queue = CHILDREN) =>
       run(WORKER_A, 'queue.finish', [...take(queue), encode(value)], queue),
     kill: (queue = CHILDREN) => run(WORKER_A, 'queue.reject', [...take(queue), 'declined'], queue),
-    redrive: (queue: string) => ask(PRODUCER, 'queue.redrive', [0], queue),
+    redrive: (queue: string) =>
+      version < RULES_V5
+        ? ask(PRODUCER, 'queue.redrive', [0], queue)
+        : ask(PRODUCER, 'queue.redrive_page', [0, null], queue),
     parentStates: () => peek(PARENTS).map(([, state]) => state),
     reasons: (queue = PARENTS) => peek(queue).map(([, , , , , , reason]) => reason),
     /** Returns `[state, result or error]` for each child of the job. */
@@ -128,7 +125,7 @@ describe('flows in a shard', () => {
 
   it('fails the ancestors of a dead child, each with a reason and an event that name its child', () => {
     const shard = createFlowShard();
-    shard.ask(PRODUCER, 'queue.keep', [60_000], PARENTS);
+    shard.ask(PRODUCER, 'queue.configure', [[['keep_ms', 60_000]]], PARENTS);
     shard.add(root(), child('fail', 0, 'pack{a}'), child('fail', 1));
     shard.kill();
     const reason = 'child 1 of queue pack{a} is dead: child 1 of queue pay{a} is dead: declined';
@@ -162,14 +159,18 @@ describe('flows in a shard', () => {
     expect([shard.parentStates(), shard.outcomes()]).to.deep.equal([['ready'], [['completed', 'paid']]]);
   });
 
-  it('never delivers a redriven parent whose required child was removed', () => {
-    const shard = createFlowShard();
-    shard.add(root(), child(), child());
-    shard.ask(PRODUCER, 'queue.discard', [1], CHILDREN);
-    shard.complete();
-    shard.redrive(PARENTS);
-    expect(shard.parentStates()).to.deep.equal(['blocked']);
-  });
+  for (const [title, rules, state] of [
+    ['never delivers a redriven parent whose required child was removed', NEWEST_ENTRY_VERSION, 'dead'],
+    ['leaves a redriven parent blocked under rules 4 if its required child was removed', RULES_V4, 'blocked'],
+  ] as const)
+    it(title, () => {
+      const shard = createFlowShard({}, rules);
+      shard.add(root(), child(), child());
+      shard.ask(PRODUCER, 'queue.discard', [1], CHILDREN);
+      shard.complete();
+      shard.redrive(PARENTS);
+      expect(shard.parentStates()).to.deep.equal([state]);
+    });
 
   it('waits again for an ignored child that is redriven while its parent is still blocked', () => {
     const shard = createFlowShard();
@@ -192,14 +193,18 @@ describe('flows in a shard', () => {
     expect([shard.parentStates(), shard.outcomes()]).to.deep.equal([['ready'], [['dead', 'declined']]]);
   });
 
-  it('keeps a parent blocked if its dead-letter queue is full', () => {
-    const shard = createFlowShard({ messages_max: 1 });
-    shard.add(root());
-    shard.kill(PARENTS);
-    shard.add(root(), child());
-    shard.kill();
-    expect(shard.parentStates()).to.deep.equal(['dead', 'blocked']);
-  });
+  for (const [title, rules, state] of [
+    ['dead-letters a parent even if its queue has as many dead letters as its limit', NEWEST_ENTRY_VERSION, 'dead'],
+    ['keeps a parent blocked under rules 5 if its dead-letter queue is full', RULES_V5, 'blocked'],
+  ] as const)
+    it(title, () => {
+      const shard = createFlowShard({ messages_max: 1 }, rules);
+      shard.add(root());
+      shard.kill(PARENTS);
+      shard.add(root(), child());
+      shard.kill();
+      expect(shard.parentStates()).to.deep.equal(['dead', state]);
+    });
 
   it('lets the children of a removed parent run, and discards their results', () => {
     const shard = createFlowShard();
@@ -211,8 +216,8 @@ describe('flows in a shard', () => {
   });
 
   for (const limit of ['parent_result_bytes_max', 'flow_result_bytes_max'])
-    it(`stores an error instead of a result that exceeds ${limit} under earlier rules, and frees the space with the parent`, () => {
-      const shard = createFlowShard({ [limit]: 10 });
+    it(`stores an error instead of a result that exceeds ${limit} under rules 9, and frees the space with the parent`, () => {
+      const shard = createFlowShard({ [limit]: 10 }, RULES_V9);
       for (const id of [1, 2]) {
         shard.add(root(), child(), child());
         shard.complete('123456');
@@ -229,7 +234,7 @@ describe('flows in a shard', () => {
     flow_result_bytes_max: 'QUEUE_FULL',
   }))
     it(`refuses every acknowledgement whose results exceed ${limit}, and keeps the parent waiting`, () => {
-      const shard = createFlowShard({ [limit]: 10 }, RULES_V10);
+      const shard = createFlowShard({ [limit]: 10 });
       shard.add(root(), child(), child());
       const finish = () => [...shard.take(CHILDREN), encode('123456')] as const;
       const [first, second] = [finish(), finish()];
@@ -286,6 +291,26 @@ describe('flows in a shard', () => {
 
   it('spreads the failure of many parents, and the deletion of their records, over several entries', () => {
     const shard = createFlowShard();
+    const { machine } = shard.replica;
+    for (let i = 0; i < 5; i++)
+      shard.add(...Array.from({ length: 1000 }, (_, index) => (index % 2 === 0 ? root() : child('fail', index - 1))));
+    const progress = (measure: () => unknown) => {
+      const values = [measure()];
+      while (machine.deadline() <= shard.replica.time && values.length < 1000) {
+        shard.replica.advance(0);
+        values.push(measure());
+      }
+      return values;
+    };
+    expect(shard.purge('', CHILDREN)).to.have.length.above(3);
+    expect(progress(() => shard.states(PARENTS)[3]).at(-1)).to.equal(2500);
+    expect(shard.purge('', PARENTS)).to.have.length.above(3);
+    expect(progress(() => machine.resourceUsage().queue_flow_children?.held).at(-1)).to.equal(0);
+    expect(shard.flowTables()).to.deep.equal([]);
+  });
+
+  it('spreads the failure of many parents, and the deletion of their records, over several entries under rules 4', () => {
+    const shard = createFlowShard({}, RULES_V4);
     const { machine } = shard.replica;
     for (let i = 0; i < 5; i++)
       shard.add(...Array.from({ length: 1000 }, (_, index) => (index % 2 === 0 ? root() : child('fail', index - 1))));

@@ -1,6 +1,5 @@
 /** Tests the field `free_unique` of `queue.update` in a shard's state machine. */
 import { expect } from 'chai';
-import { RULES_V5 } from '../../../../../node/engine/rules.js';
 import { encode } from '../../../../../protocol/encoding/codec.js';
 import { toPairs } from '../../../../../protocol/schema/primitives/named-values.js';
 import type { JobOptionEntry, JobOptionValues } from '../../../../../protocol/schema/services/queues/job-options.js';
@@ -18,7 +17,6 @@ const REPLACE = { on_duplicate: 'replace' } as const;
 /** Returns a shard in which job 1, with the value `a`, holds the key. */
 function createShard(first: JobOptionValues = {}) {
   const shard = createQueueShard();
-  shard.switchRules(RULES_V5);
   const add = (value: string, options: JobOptionValues = {}) => {
     const entries = Object.entries({ unique: 'k', ...options }) as JobOptionEntry[];
     return (shard.ask(PRODUCER, 'queue.add', [[[encode(value), entries]]]) as unknown[])[0];

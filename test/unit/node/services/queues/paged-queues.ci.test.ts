@@ -1,10 +1,11 @@
 /** Tests that job events, message groups, schedules and dead-letter texts stay in the state store, not in memory. */
 import { expect } from 'chai';
 import * as fc from 'fast-check';
-import { encodeTickEntry, encodeTimestampEntry } from '../../../../../node/engine/log-entries.js';
-import { RULES_V4, StateMachineRules } from '../../../../../node/engine/rules.js';
+import { encodeTimestampEntry } from '../../../../../node/engine/log-entries.js';
+import { RULES_V3, RULES_V4, StateMachineRules } from '../../../../../node/engine/rules.js';
 import { keyPrefixOf } from '../../../../../node/engine/tables/checkpoint-view.js';
 import { Tables } from '../../../../../node/engine/tables/tables.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../../node/raft/entry-batch.js';
 import { GroupRows } from '../../../../../node/replication/groups/group-rows.js';
 import { QUEUE_LIMITS, type QueueLimits } from '../../../../../node/services/queues/core/limits.js';
 import { MessageGroups } from '../../../../../node/services/queues/delivery/message-groups.js';
@@ -13,13 +14,13 @@ import { createShardMachine } from '../../../../../node/state-machine/create-mac
 import { encode } from '../../../../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName } from '../../../../../protocol/schema/operations.js';
 import { RowStore } from '../../../../differential/row-store.js';
+import { readEvents } from '../../../../support/services/queue-shard-fixture.js';
 import { encodePlanEntry } from '../../../../support/services/released-entries.js';
-import { TestReplica } from '../../../../support/services/test-replica.js';
+import { positionAt, TestReplica } from '../../../../support/services/test-replica.js';
 import { patch } from '../../../../support/stub.js';
 
 const SESSION_ID = 11;
 const HOUR_MS = 3_600_000;
-const RULES_V4_POSITION = { index: 0, term: 1, time: 0, version: RULES_V4 };
 const EMPTY_KEY = Buffer.alloc(0);
 
 /** A state store that counts reads, and writes and loads checkpoints as a node does. */
@@ -74,11 +75,21 @@ class TestShard {
   replica: TestReplica;
   #lastSequence = 0;
 
-  constructor(limits: Partial<QueueLimits> = {}) {
+  constructor(limits: Partial<QueueLimits> = {}, version = NEWEST_ENTRY_VERSION) {
     this.#limits = { ...QUEUE_LIMITS, ...limits };
-    this.replica = new TestReplica(createShardMachine('s0', this.tables, { queue: this.#limits }));
+    this.replica = new TestReplica(createShardMachine('s0', this.tables, { queue: this.#limits }), version);
     this.replica.apply(encodeTimestampEntry(1_700_000_000_000, false));
-    this.run('queue.keep', [HOUR_MS]);
+    this.retainEvents();
+  }
+
+  /** A log of release 0.2.0 has the operations that are now retired. */
+  get #isOld(): boolean {
+    return this.replica.version < RULES_V4;
+  }
+
+  retainEvents(name = 'jobs'): void {
+    if (this.#isOld) this.run('queue.keep', [HOUR_MS], name);
+    else this.run('queue.configure', [[['keep_ms', HOUR_MS]]], name);
   }
 
   run<N extends OperationName>(operation: N, argument: ArgumentOf<N>, name = 'jobs'): unknown {
@@ -88,9 +99,8 @@ class TestShard {
     });
   }
 
-  switchToRulesV4(): this {
-    const { replica } = this;
-    replica.machine.applyEntry(encodeTickEntry(), { ...RULES_V4_POSITION, index: ++replica.index, time: replica.time });
+  switchRules(): this {
+    this.replica.switchRules();
     return this;
   }
 
@@ -107,7 +117,9 @@ class TestShard {
   }
 
   addSchedule(name: string, bytes: number, cron = ''): void {
-    this.run('queue.schedule', [name, Buffer.alloc(bytes), 4, cron, '', cron === '' ? 1000 : 0, false]);
+    const schedule = [name, Buffer.alloc(bytes), 4, cron, '', cron === '' ? 1000 : 0, false] as const;
+    if (this.#isOld) this.run('queue.schedule', schedule);
+    else this.run('schedule.set', [schedule, false, 0, 0]);
   }
 
   /**
@@ -117,7 +129,8 @@ class TestShard {
     this.finishJobs(10_000, 20);
     this.run('queue.progress', [this.enqueueAndConsume(), 1, encode(40)]);
     for (let i = 0; i < 20; i++) this.addSchedule(`s${i}`, 10_000, i < 10 ? '' : '* * * * *');
-    this.run('queue.set', [null, 1, null, null, null], 'dead');
+    if (this.#isOld) this.run('queue.set', [null, 1, null, null, null], 'dead');
+    else this.run('queue.configure', [[['max_deliver', 1]]], 'dead');
     for (let i = 0; i < 20; i++)
       this.run('queue.fail', [this.enqueueAndConsume('dead'), 1, 0, 'why', 'at'.repeat(1000)], 'dead');
     this.run('queue.line', ['g'.repeat(250), new Array(200).fill([encode(0), 0, 4, '', 0])], 'lines');
@@ -127,9 +140,9 @@ class TestShard {
   querySampleData(): unknown {
     const { replica } = this;
     return [
-      replica.query('queue.recall', [7], 'jobs'),
+      replica.query('queue.report', [7], 'jobs'),
       replica.query('queue.stacks', [[1, 20, 21]], 'dead'),
-      replica.query('queue.schedules', ['s3', 2], 'jobs'),
+      replica.query('schedule.list', ['s3', 2], 'jobs'),
       replica.machine
         .service(ShardQueueService)
         ?.recentQueues()
@@ -149,20 +162,20 @@ class TestShard {
     const machine = createShardMachine('s0', this.tables, { queue: this.#limits });
     stateStore.load(this.tables);
     machine.onRestored(replica.time);
-    this.replica = patch(new TestReplica(machine), { index: replica.index, time: replica.time });
+    this.replica = patch(new TestReplica(machine, replica.version), { index: replica.index, time: replica.time });
     return stateStore.bytesRead;
   }
 
   /** Returns [events missed, events returned] for a listener that starts at the first job event. */
   countEvents(name = 'jobs'): number[] {
-    const [, missed, events] = this.run('queue.listen', [0, 1000, 0], name) as [number, number, unknown[]];
+    const [, missed, events] = readEvents(this.replica, 0, name);
     return [missed, events.length];
   }
 }
 
 describe('queue data in the state store', () => {
-  it('stores no row counts or derived rows before the v4 rules, and rebuilds the indexes at startup', () => {
-    const shard = new TestShard();
+  it('stores no row counts or derived rows under rules 3, and rebuilds the indexes at startup', () => {
+    const shard = new TestShard({}, RULES_V3);
     shard.fillPagedTables();
     const before = shard.querySampleData();
     shard.restart();
@@ -173,28 +186,36 @@ describe('queue data in the state store', () => {
     expect(ofQueues(stored)).to.deep.equal(ofQueues([...shard.tables.rows()].map(([key]) => key)));
   });
 
-  it('stores the index rows after switching to the v4 rules, so that later startups read few bytes', () => {
-    const shard = new TestShard();
+  it('stores the index rows after the switch from rules 3, so that later startups read few bytes', () => {
+    const shard = new TestShard({}, RULES_V3);
     shard.fillPagedTables();
     expect(shard.restart()).to.be.above(450_000);
     expect(shard.tables.dirtyBytes).to.equal(0);
-    const before = shard.switchToRulesV4().querySampleData();
+    const before = shard.switchRules().querySampleData();
     expect(shard.tables.dirtyBytes).to.be.above(50_000);
     expect(shard.restart()).to.be.below(30_000);
     expect(shard.querySampleData()).to.deep.equal(before);
   });
 
-  it('counts job results and schedule bodies as dirty bytes by their size', () => {
-    const shard = new TestShard();
-    shard.finishJobs(60_000, 10);
-    expect(shard.tables.dirtyBytes).to.be.within(600_000, 620_000);
-    shard.addSchedule('large', 900_000);
-    shard.addSchedule('large', 400_000);
-    expect(shard.tables.dirtyBytes).to.be.within(1_000_000, 1_020_000);
-  });
+  for (const [title, rules, results_bytes] of [
+    [
+      'counts schedule bodies as dirty bytes, and job results twice: as events and as retained jobs',
+      NEWEST_ENTRY_VERSION,
+      1_200_000,
+    ],
+    ['counts job results and schedule bodies as dirty bytes by their size under rules 4', RULES_V4, 600_000],
+  ] as const)
+    it(title, () => {
+      const shard = new TestShard({}, rules);
+      shard.finishJobs(60_000, 10);
+      expect(shard.tables.dirtyBytes).to.be.within(results_bytes, results_bytes + 20_000);
+      shard.addSchedule('large', 900_000);
+      shard.addSchedule('large', 400_000);
+      expect(shard.tables.dirtyBytes).to.be.within(results_bytes + 400_000, results_bytes + 420_000);
+    });
 
   it('does not read the state store per job for a queue without job events, message groups or schedules', () => {
-    const shard = new TestShard().switchToRulesV4();
+    const shard = new TestShard();
     shard.fillPagedTables();
     shard.restart();
     shard.finishJobs(1, 1, 'plain');
@@ -203,17 +224,36 @@ describe('queue data in the state store', () => {
     expect(shard.stateStore.reads).to.equal(0);
   });
 
-  it('evicts all job events above the byte limit in one log entry before the v4 rules', () => {
-    const shard = new TestShard({ job_events_bytes_max: 1200 });
+  it('evicts all job events above the byte limit in one log entry under rules 3', () => {
+    const shard = new TestShard({ job_events_bytes_max: 1200 }, RULES_V3);
     shard.finishJobs(1, 1100);
     shard.finishJobs(1150);
     expect(shard.replica.machine.deadline()).to.be.above(0);
     expect(shard.countEvents()).to.deep.equal([1050, 51]);
   });
 
-  it('evicts job events over several log entries under the v4 rules, and only from the same queue', () => {
-    const shard = new TestShard({ job_events_bytes_max: 1200 }).switchToRulesV4();
-    shard.run('queue.keep', [HOUR_MS], 'other');
+  it('evicts job events over several log entries, and only from the same queue', () => {
+    const shard = new TestShard({ job_events_bytes_max: 1200 });
+    shard.retainEvents('other');
+    shard.finishJobs(10, 1, 'other');
+    const id = shard.enqueueAndConsume('other');
+    shard.finishJobs(1, 1100);
+    shard.finishJobs(1150);
+    shard.restart();
+    expect(shard.replica.machine.deadline()).to.equal(0);
+    shard.run('queue.finish', [id, 1, null], 'other');
+    expect(shard.replica.machine.deadline()).to.equal(0);
+    for (let i = 0; i < 50 && shard.replica.machine.hasDueWork; i++) shard.replica.advance(0);
+    expect(shard.replica.machine.deadline()).to.be.above(0);
+    expect([shard.countEvents(), shard.countEvents('other')]).to.deep.equal([
+      [1060, 41],
+      [0, 2],
+    ]);
+  });
+
+  it('evicts job events over several log entries, and only from the same queue, under rules 4', () => {
+    const shard = new TestShard({ job_events_bytes_max: 1200 }, RULES_V4);
+    shard.retainEvents('other');
     shard.finishJobs(10, 1, 'other');
     const id = shard.enqueueAndConsume('other');
     shard.finishJobs(1, 1100);
@@ -230,17 +270,24 @@ describe('queue data in the state store', () => {
     ]);
   });
 
-  it('limits the bytes of due schedules per log entry only under the v4 rules', () => {
+  it('limits the bytes of due schedules per log entry', () => {
     const shard = new TestShard();
     for (let i = 0; i < 7; i++) shard.addSchedule(`s${i}`, 999_000);
     const sizeAfter = (ms: number) => shard.replica.advance(ms) && shard.replica.query('queue.size', [], 'jobs');
+    expect([1000, 0, 0, 0].map(sizeAfter)).to.deep.equal([2, 4, 6, 7]);
+  });
+
+  it('limits the bytes of due schedules per log entry only after the switch from rules 3 to rules 4', () => {
+    const shard = new TestShard({}, RULES_V3);
+    for (let i = 0; i < 7; i++) shard.addSchedule(`s${i}`, 999_000);
+    const sizeAfter = (ms: number) => shard.replica.advance(ms) && shard.replica.query('queue.size', [], 'jobs');
     expect(sizeAfter(1000)).to.equal(7);
-    shard.switchToRulesV4();
+    shard.replica.switchRules(RULES_V4);
     expect([sizeAfter(1000), sizeAfter(0)]).to.deep.equal([12, 14]);
   });
 
-  it('sets the next due times for at most 16 MiB of cron schedule bodies per log entry under the v4 rules', () => {
-    const shard = new TestShard().switchToRulesV4();
+  it('sets the next due times for at most 16 MiB of cron schedule bodies per log entry', () => {
+    const shard = new TestShard();
     for (let i = 0; i < 18; i++) shard.addSchedule(`s${i}`, 999_000, '* * * * *');
     const unplanned = () => [...shard.replica.machine.unplannedSchedules()];
     const plans = unplanned().map(({ queue, name, timingIndex }): [string, string, number, number] => [
@@ -253,7 +300,7 @@ describe('queue data in the state store', () => {
     expect(unplanned()).to.have.length(1);
   });
 
-  it("delivers a message group's lowest waiting ID next, across checkpoints, restarts and the switch to v4 rules", async () => {
+  it("delivers a message group's lowest waiting ID next, across checkpoints, restarts and the switch from rules 3", async () => {
     const kinds = ['join', 'next', 'next', 'die', 'remove', 'redrive', 'cut', 'restart', 'switch'] as const;
     const step = fc.tuple(fc.constantFrom(...kinds), fc.constantFrom('a', 'b'), fc.integer({ min: 1, max: 70 }));
     const property = fc.property(fc.array(step, { maxLength: 50, size: 'max' }), (steps) => {
@@ -283,7 +330,7 @@ describe('queue data in the state store', () => {
           remove: () => leave(group.waitingIds[(7 * count) % group.waitingIds.length] ?? group.deadLetterIds[0], true),
           redrive: () => group.deadLetterIds.length > 0 && join(group.deadLetterIds.pop() as number, false),
         };
-        if (kind === 'switch') state.rules.advance(RULES_V4_POSITION);
+        if (kind === 'switch') state.rules.advance(positionAt(0));
         else if (kind === 'cut') disk.checkpoint(state.tables, actions.next);
         else if (kind === 'restart') {
           disk.checkpoint(state.tables);

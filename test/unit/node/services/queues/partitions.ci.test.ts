@@ -68,7 +68,7 @@ describe('concurrency limit per partition', () => {
     expect(states()).to.deep.equal([1, 0, 5, 0]);
     expect(status('a')).to.deep.equal({ ready: 1, taken: 2, limit: 'concurrency', rate_limited_ms: 0 });
     expect(attributes(3)).to.deep.equal({ partition: 'a', partition_limit: 'concurrency' });
-    expect(attributes(1)).to.deep.equal({ partition: 'a' });
+    expect(attributes(1)).to.deep.equal({ partition: 'a', running_ms: 0 });
     run(WORKER_B, 'queue.consume', [5, 1000, 0, false]);
     expect(servedWaiters(run(WORKER_A, 'queue.ack', [[[1, 1]], []]))).to.deep.equal([[WORKER_B, [[3, 'a', 1, 0]]]]);
   });
@@ -204,7 +204,7 @@ describe('a change of the limits per partition', () => {
   });
 });
 
-describe('partitions before all nodes are upgraded', () => {
+describe('partitions under the rules of release 0.3.0', () => {
   it('rejects the settings', () => {
     expect(createPartitionShard({}, {}, RULES_V4).configure(ONE_IN_FLIGHT)).to.equal('INVALID');
   });

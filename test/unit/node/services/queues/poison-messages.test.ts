@@ -11,6 +11,7 @@ import {
   WORKER_A,
   WORKER_B,
 } from '../../../../support/services/queue-shard-fixture.js';
+import { VERSION_OF_0_1_0 } from '../../../../support/services/test-replica.js';
 
 const MINUTE_MS = 60_000;
 const HOUR_MS = 60 * MINUTE_MS;
@@ -130,7 +131,7 @@ describe('message redelivery', () => {
       for (const value of ['a', 'b', 'poison', 'c', 'd']) jobs.produce(value);
       expect(runWorkers(jobs, 'poison', 20)).to.have.members(['a', 'b', 'c', 'd']);
       expect(jobs.states()).to.deep.equal([0, 0, 0, 1]);
-      expect(jobs.replica.query('queue.look', ['dead', 9, 0, 9], 'jobs')).to.have.nested.property('[0][4]', 5);
+      expect(jobs.replica.query('queue.peek', ['dead', 9, 0, 9], 'jobs')).to.have.nested.property('[0][4]', 5);
     });
 
     it('redelivers each message alone, and gives its worker no other message for a minute', () => {
@@ -215,8 +216,8 @@ describe('message redelivery', () => {
       expect(consume(WORKER_B, 9)).to.have.length(2);
     });
 
-    it('counts a failure for every message while a member may run an earlier release', () => {
-      const { produce, consume, end } = createQueueShard({}, true);
+    it('counts a failure for every message under the rules of release 0.1.0', () => {
+      const { produce, consume, end } = createQueueShard({}, VERSION_OF_0_1_0);
       for (const value of ['a', 'b']) produce(value);
       consume(WORKER_A, 2);
       end(WORKER_A);

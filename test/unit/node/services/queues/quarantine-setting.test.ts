@@ -1,11 +1,9 @@
 /** Tests a queue whose setting `quarantine` is off. */
 import { expect } from 'chai';
-import { RULES_V5 } from '../../../../../node/engine/rules.js';
 import { createQueueShard, PRODUCER, WORKER_A, WORKER_B } from '../../../../support/services/queue-shard-fixture.js';
 
 function createShard() {
   const shard = createQueueShard();
-  shard.switchRules(RULES_V5);
   shard.ask(PRODUCER, 'queue.configure', [[['quarantine', false]]]);
   for (const body of ['a', 'b', 'c']) shard.produce(body);
   return shard;

@@ -89,7 +89,7 @@ describe('queue.batch', () => {
         { ...enqueue('b'), body: encode([1]) },
         enqueue('c', 'new\nline'),
         VOID_COMMAND,
-        part('queue.purge', ['']),
+        part('queue.clear', ['', 0]),
         part('queue.ack', [[], [['secret', encode('d'), 0, 4]]]),
         enqueue('e'),
       ),
@@ -123,7 +123,7 @@ describe('queue.batch', () => {
     const cached = replica.machine.cachedResponse(PRODUCER, 1);
     const resultWith = (message: string) => [[1, null], [[1, 'QUEUE_FULL', message, { queue: 'jobs' }]]];
     expect(outcome?.form === 'result' && outcome.batch && decode(outcome.batch.firstResponse)).to.deep.equal(
-      resultWith('queue jobs is full (maximum: 1 messages)'),
+      resultWith('queue jobs is full (maximum: 1 messages): process or purge jobs, or raise its setting max_messages'),
     );
     expect(cached?.form === 'result' && decode(cached.bytes)).to.deep.equal(resultWith(''));
   });

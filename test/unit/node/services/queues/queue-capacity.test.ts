@@ -42,7 +42,7 @@ describe('queue capacity', () => {
       shard.kill();
       shard.kill();
       expect(enqueue(shard)).to.contain(`redrive or purge dead letters, or raise its setting ${setting}`);
-      shard.send('queue.redrive', [0]);
+      shard.send('queue.redrive_page', [0, null]);
       expect(shard.counts()).to.include({ ready: 1, dead: 1 });
     });
   }
@@ -138,7 +138,7 @@ describe('a shard at its limit of job data', () => {
     update(shard, { id, delivery, state: [['failure', VALUE]], reject: ['', ''] });
     expect(shard.stateOf(id)).to.equal('dead');
     expect(update(shard, { id, state: [['retries', encode(1)]] })).to.deep.equal([]);
-    shard.send('queue.redrive', [0]);
+    shard.send('queue.redrive_page', [0, null]);
     expect(shard.stateOf(id)).to.equal('ready');
   });
 

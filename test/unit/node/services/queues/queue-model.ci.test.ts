@@ -4,11 +4,12 @@ import * as fc from 'fast-check';
 import { OperationDispatcher } from '../../../../../node/engine/operation-dispatcher.js';
 import type { Command, Effects, Position } from '../../../../../node/engine/service.js';
 import { Tables } from '../../../../../node/engine/tables/tables.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../../node/raft/entry-batch.js';
 import { MessageStore } from '../../../../../node/services/messages/message-store.js';
 import { QUEUE_LIMITS, type QueueLimits } from '../../../../../node/services/queues/core/limits.js';
 import { ShardQueueService } from '../../../../../node/services/queues/queues.js';
 import { type ArgumentOf, OPERATIONS } from '../../../../../protocol/schema/operations.js';
-import { encodeArgument, responseOf } from '../../../../support/services/test-replica.js';
+import { encodeArgument, positionAt, responseOf } from '../../../../support/services/test-replica.js';
 
 describe('queues of a shard under random operations', () => {
   type QueueStep =
@@ -158,6 +159,10 @@ describe('queues of a shard under random operations', () => {
     readonly service = new ShardQueueService(this.#tables, this.messages, limits);
     readonly #operations = new OperationDispatcher([this.service]);
 
+    constructor() {
+      this.service.lifecycle.rules.advance(positionAt(0));
+    }
+
     run<N extends 'queue.enqueue' | 'queue.dequeue'>(
       name: N,
       argument: ArgumentOf<N>,
@@ -216,9 +221,9 @@ describe('queues of a shard under random operations', () => {
             term: 1,
             time,
             date: time,
-            hasTimestamp: false,
+            hasTimestamp: true,
             lastJumpIndex: 0,
-            rulesVersion: 3,
+            rulesVersion: NEWEST_ENTRY_VERSION,
           };
           real = [];
           expected = [];

@@ -1,6 +1,7 @@
 /** Tests the FIFO queue: no message is lost or duplicated, even if a dequeue waits, is cancelled or times out. */
 import { expect } from 'chai';
 import { encodeFirstCommandEntry } from '../../../../../node/engine/log-entries.js';
+import { RULES_V5 } from '../../../../../node/engine/rules.js';
 import { type Outcome, PENDING } from '../../../../../node/engine/service.js';
 import { keyPrefixOf } from '../../../../../node/engine/tables/checkpoint-view.js';
 import { Tables } from '../../../../../node/engine/tables/tables.js';
@@ -279,7 +280,7 @@ describe('multiple queues in a shard', () => {
       tableNames.filter((table) => table === 'queues.ids').length,
       'bounded regardless of the number of queue names',
     ).to.be.at.most(4096);
-    expect(new Set(tableNames)).to.deep.equal(new Set(['lanes', 'queues.ids']));
+    expect(new Set(tableNames)).to.deep.equal(new Set(['dates', 'lanes', 'queues.ids', 'rules']));
     for (const name of names) use(name);
   });
 
@@ -311,18 +312,32 @@ describe('multiple queues in a shard', () => {
   it('enforces per-queue limits and a combined limit for the shard', () => {
     const { enqueue, dequeue } = createShard({ messages_max: 2, bytes_max: 100, waiters_max: 2, full_queues_max: 2 });
     for (const name of ['a', 'a', 'b']) expect(responseOf(enqueue(SESSION_A, 1, name).outcome)).to.be.a('number');
-    expect(errorMessage(enqueue(SESSION_A, 1, 'a').outcome)).to.equal('queue a is full (maximum: 2 messages)');
+    expect(errorMessage(enqueue(SESSION_A, 1, 'a').outcome)).to.equal(
+      'queue a is full (maximum: 2 messages): process or purge jobs, or raise its setting max_messages',
+    );
     enqueue(SESSION_A, 1, 'c');
     expect(errorMessage(enqueue(SESSION_A, 1, 'b').outcome)).to.equal(
-      'the queues of this shard have reached their combined limit of messages or bytes',
+      'the shard of queue b is full (maximum: 4 messages): process or purge jobs',
     );
     dequeue(SESSION_A, 0, 'a');
     expect(responseOf(enqueue(SESSION_A, 'x'.repeat(80), 'd').outcome)).to.equal(1);
     for (const name of ['a', 'b']) dequeue(SESSION_A, 0, name);
     expect(responseOf(enqueue(SESSION_A, 'x'.repeat(80), 'e').outcome)).to.equal(1);
-    expect(errorMessage(enqueue(SESSION_A, 'x'.repeat(50), 'b').outcome)).to.contain('combined limit');
+    expect(errorMessage(enqueue(SESSION_A, 'x'.repeat(50), 'b').outcome)).to.contain(
+      'the shard of queue b is full (maximum: 200 bytes)',
+    );
     for (const name of ['f', 'f', 'g', 'g']) expect(dequeue(SESSION_B, 1000, name).outcome, name).to.equal(PENDING);
     expect(responseOf(dequeue(SESSION_B, 1000, 'h').outcome)).to.equal('WAIT_LIMIT');
+  });
+
+  it('enforces both limits with the messages of release 0.4.0 under its rules', () => {
+    const { enqueue, replica } = createShard({ messages_max: 2, full_queues_max: 2 });
+    replica.version = RULES_V5;
+    for (const name of ['a', 'a', 'b', 'c']) enqueue(SESSION_A, 1, name);
+    expect(['a', 'b'].map((name) => errorMessage(enqueue(SESSION_A, 1, name).outcome))).to.deep.equal([
+      'queue a is full (maximum: 2 messages)',
+      'the queues of this shard have reached their combined limit of messages or bytes',
+    ]);
   });
 
   it('rejects queue names with control characters', () => {

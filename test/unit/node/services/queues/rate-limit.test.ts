@@ -1,8 +1,9 @@
 /** Tests the rate limiter that caps a queue's deliveries per second. */
 
 import { expect } from 'chai';
-import { RULES_V3, RULES_V4 } from '../../../../../node/engine/rules.js';
+import { RULES_V3 } from '../../../../../node/engine/rules.js';
 import { Tables } from '../../../../../node/engine/tables/tables.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../../node/raft/entry-batch.js';
 import { RateLimiter } from '../../../../../node/services/queues/throttling/rate-limiter.js';
 import { WINDOW_SLOTS_MAX, withDelivery } from '../../../../../node/services/queues/throttling/rate-window.js';
 import { stub } from '../../../../support/stub.js';
@@ -14,7 +15,7 @@ class LimiterFixture {
   time = 5003;
   readonly #rulesVersion: number;
 
-  constructor(rate: number, rules = RULES_V4) {
+  constructor(rate: number, rules = NEWEST_ENTRY_VERSION) {
     this.#rulesVersion = rules;
     this.setRate(rate);
   }

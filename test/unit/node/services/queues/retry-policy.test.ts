@@ -1,6 +1,5 @@
 /** Tests retry policies of queues and jobs, and the stored errors of failed jobs, in the state machine. */
 import { expect } from 'chai';
-import { encodeTickEntry } from '../../../../../node/engine/log-entries.js';
 import { RULES_V3, RULES_V4 } from '../../../../../node/engine/rules.js';
 import type { Instant } from '../../../../../node/engine/service.js';
 import { Tables } from '../../../../../node/engine/tables/tables.js';
@@ -22,12 +21,6 @@ const FIXED_MINUTE = { backoff: 'fixed', backoff_ms: 60_000, jitter_percent: 0 }
 function setUp(settings: Partial<RetryPolicy> = {}, limits: Partial<QueueLimits> = {}) {
   const shard = createQueueShard(limits);
   const { ask, consume, replica } = shard;
-  replica.machine.applyEntry(encodeTickEntry(), {
-    index: ++replica.index,
-    term: 1,
-    time: replica.time,
-    version: RULES_V4,
-  });
   const configure = (change: object) => ask(PRODUCER, 'queue.configure', [Object.entries(change)] as never);
   expect(configure(settings)).to.be.an('array');
   /** Consumes the next job and fails it. Returns the job's state and its retry delay. */
@@ -115,7 +108,7 @@ describe('the retry options of a job', () => {
     const { add, ask, delaysUntilDead } = setUp();
     add({ max_deliver: 3, backoff_ms: 10, jitter_percent: 0 });
     delaysUntilDead();
-    ask(PRODUCER, 'queue.redrive', [0]);
+    ask(PRODUCER, 'queue.redrive_page', [0, null]);
     expect(delaysUntilDead()).to.deep.equal([10, 20]);
   });
 
@@ -179,7 +172,7 @@ describe('the last error of a job', () => {
       const shard = setUp();
       shard.add({ max_deliver: 2, backoff_ms: 0 });
       shard.failNext();
-      expect(shard.rowCount('queues.retry_errors')).to.equal(1);
+      expect(shard.rowCount('queues.retry_errors\0')).to.equal(1);
       end(shard);
       expect(shard.rowCount('queues.retry_') + shard.rowCount('queues.dead_errors')).to.equal(0);
     });

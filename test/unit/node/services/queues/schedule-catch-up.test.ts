@@ -1,14 +1,12 @@
 /** Tests schedules that catch up on runs from before their shard's timeline began. */
 import { expect } from 'chai';
-import { RULES_V5 } from '../../../../../node/engine/rules.js';
 import type { PagedIndex } from '../../../../../node/engine/tables/paged-table.js';
 import { encode } from '../../../../../protocol/encoding/codec.js';
 import { createQueueShard, PRODUCER } from '../../../../support/services/queue-shard-fixture.js';
 
 describe('an interval schedule that started before the cluster did', () => {
   it('produces each overdue run, and never has a negative due time, which no index key can hold', () => {
-    const { ask, replica, states, switchRules, tables } = createQueueShard();
-    switchRules(RULES_V5);
+    const { ask, replica, states, tables } = createQueueShard();
     const { store, codec } = tables.lookUp('queues.schedules.due');
     (store as typeof store & PagedIndex<unknown, number>).observe((key) => codec?.key.encode(key));
     const start = replica.machine.timeline.wallAt(replica.time) - 4500;

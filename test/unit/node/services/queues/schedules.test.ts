@@ -23,9 +23,7 @@ const QUEUE_ADDRESS = { group: 's0', name: 'jobs' };
 describe('queue scheduling', () => {
   /** Creates the queue `jobs` and a leader whose wall clock starts at `wall`. */
   function createScheduledQueue(wall = Date.parse('2026-03-28T12:00:00Z')) {
-    const jobs = createQueueShard({}, true);
-    jobs.replica.version = NEWEST_ENTRY_VERSION;
-    jobs.replica.apply(encodeTimestampEntry(wall, false));
+    const jobs = createQueueShard({}, NEWEST_ENTRY_VERSION, wall);
     const clock = { wall };
     const proposals: Buffer[] = [];
     const leader = stub<Replica>({
@@ -153,7 +151,7 @@ describe('queue scheduling', () => {
 
   it('ignores next run times that the leader computed for an outdated, unknown or already planned schedule', async () => {
     const { replica, ask, all } = createScheduledQueue();
-    ask(PRODUCER, 'queue.schedule', ['a', Buffer.of(1), 4, '@hourly', '', 0, false]);
+    ask(PRODUCER, 'schedule.set', [['a', Buffer.of(1), 4, '@hourly', '', 0, false], false, 0, 0]);
     const [{ timingIndex } = { timingIndex: 0 }] = replica.machine.unplannedSchedules();
     const plan = (...plans: PlannedRun[]) => replica.apply(encodePlanEntry(1000, plans));
     plan(['jobs', 'a', timingIndex - 1, 2000], ['jobs', 'b', timingIndex, 2000]);

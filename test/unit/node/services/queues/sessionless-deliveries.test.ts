@@ -1,7 +1,6 @@
 /** Tests the deliveries that belong to their receipt, as the HTTP gateway requests them. */
 import { expect } from 'chai';
 import { encodeTickEntry } from '../../../../../node/engine/log-entries.js';
-import { RULES_V7 } from '../../../../../node/engine/rules.js';
 import { ShardQueueService } from '../../../../../node/services/queues/queues.js';
 import { encode } from '../../../../../protocol/encoding/codec.js';
 import { fromPairs } from '../../../../../protocol/schema/primitives/named-values.js';
@@ -20,7 +19,6 @@ const JOB_DATA_BYTES_MAX = 10_000;
 
 function createShard(...bodies: string[]) {
   const shard = createQueueShard({ job_data_bytes_max: JOB_DATA_BYTES_MAX });
-  shard.switchRules(RULES_V7);
   for (const body of bodies) shard.produce(body);
   const fetch = (n = 1) =>
     decodeDeliveries(shard.run(GATEWAY, 'queue.work', [[], n, 0, CONFIRMATION_MS, true, true]).outcome) as [

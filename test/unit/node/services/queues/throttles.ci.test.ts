@@ -1,7 +1,5 @@
 /** Tests rate limits per period and per message group, and timed pauses, in a shard's state machine. */
 import { expect } from 'chai';
-import { encodeTickEntry } from '../../../../../node/engine/log-entries.js';
-import { RULES_V4 } from '../../../../../node/engine/rules.js';
 import type { QueueLimits } from '../../../../../node/services/queues/core/limits.js';
 import {
   WINDOW_SLOTS_MAX,
@@ -32,12 +30,6 @@ function setUpQueue(settings: QueueSettingsChange = {}, limits: Partial<QueueLim
   const configure = (change: QueueSettingsChange) =>
     ask(PRODUCER, 'queue.configure', [Object.entries(change)] as never);
   const take = (count = 1, visibility_ms = 0) => shard.consume(WORKER_A, count, visibility_ms) as Delivered[];
-  replica.machine.applyEntry(encodeTickEntry(), {
-    index: ++replica.index,
-    term: 1,
-    time: replica.time,
-    version: RULES_V4,
-  });
   configure(settings);
   return {
     ...shard,
@@ -164,7 +156,10 @@ describe('rate limit per message group', () => {
     'a job whose visibility timeout has expired': ({ replica }) => replica.advance(1000),
     'a job whose worker has died': ({ end }) => end(WORKER_A),
     'a new job of a group that had become empty': ({ ack, add }) => [ack(WORKER_A, 1, 1), add('a')],
-    'a redriven job': ({ ask }) => [ask(WORKER_A, 'queue.reject', [1, 1, '']), ask(PRODUCER, 'queue.redrive', [0])],
+    'a redriven job': ({ ask }) => [
+      ask(WORKER_A, 'queue.reject', [1, 1, '']),
+      ask(PRODUCER, 'queue.redrive_page', [0, null]),
+    ],
     'the successor of a removed job': ({ ack, add, ask }) => [
       add('a', 2),
       ack(WORKER_A, 1, 1),

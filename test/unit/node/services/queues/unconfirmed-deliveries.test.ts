@@ -6,7 +6,8 @@ import { expect } from 'chai';
 import { encodeSweepEntry } from '../../../../../node/engine/log-entries.js';
 import { Tables } from '../../../../../node/engine/tables/tables.js';
 import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
-import { responseOf, TestReplica } from '../../../../support/services/test-replica.js';
+import { createQueueShard } from '../../../../support/services/queue-shard-fixture.js';
+import { responseOf, TestReplica, VERSION_OF_0_1_0 } from '../../../../support/services/test-replica.js';
 
 const [SESSION_A, SESSION_B, SESSION_C] = [11, 12, 13];
 const bodyOf = (text: string) => Buffer.from(text);
@@ -101,7 +102,6 @@ describe('unconfirmed delivery by `queue.take`', () => {
     take(SESSION_B, 1);
     take(SESSION_B, 2);
     take(SESSION_C, 1, 1000);
-    expect(tables.version, 'an earlier release must reject this state and name the version to run').to.equal(3);
     const copies = new Tables();
     const restored = new TestReplica(createShardMachine('s0', copies));
     for (const [key, value] of tables.rows()) copies.loadRow(key, value);
@@ -123,6 +123,15 @@ describe('unconfirmed delivery by `queue.take`', () => {
   it("deletes the message immediately for an older client's `queue.dequeue`", () => {
     expect(s0.execute(SESSION_B, 1, 'queue.dequeue', [0])).to.deep.equal(expectedMessage(1, 'x'));
     sweep(SESSION_B);
-    expect([storedCount(), tables.version], 'the stored format version is unchanged').to.deep.equal([1, 2]);
+    expect(storedCount()).to.equal(1);
+  });
+
+  it('is stored in a format that the first build of 0.1.0 rejects, unlike a `queue.dequeue`', () => {
+    const { ask, tables } = createQueueShard({}, VERSION_OF_0_1_0);
+    for (const text of ['x', 'y']) ask(SESSION_A, 'queue.enqueue', [bodyOf(text)]);
+    ask(SESSION_B, 'queue.dequeue', [0]);
+    expect(tables.version).to.equal(2);
+    ask(SESSION_B, 'queue.take', [0]);
+    expect(tables.version).to.equal(3);
   });
 });

@@ -1,7 +1,7 @@
 /** Tests unique jobs in a shard's state machine. */
 import { expect } from 'chai';
-import { encodeTickEntry } from '../../../../../node/engine/log-entries.js';
 import { RULES_V4 } from '../../../../../node/engine/rules.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../../node/raft/entry-batch.js';
 import type { QueueLimits } from '../../../../../node/services/queues/core/limits.js';
 import { decode, encode } from '../../../../../protocol/encoding/codec.js';
 import type { JobOptionEntry, JobOptionValues } from '../../../../../protocol/schema/services/queues/job-options.js';
@@ -19,10 +19,8 @@ const DEBOUNCE = { unique: 'k', on_duplicate: 'debounce', delay_ms: 1000 } as co
 
 type TestJob = readonly [value: unknown, options: JobOptionValues];
 
-function createShard(limits: Partial<QueueLimits> = {}) {
-  const shard = createQueueShard(limits);
-  const { replica } = shard;
-  replica.machine.applyEntry(encodeTickEntry(), { index: ++replica.index, term: 1, time: 1000, version: RULES_V4 });
+function createShard(limits: Partial<QueueLimits> = {}, version = NEWEST_ENTRY_VERSION) {
+  const shard = createQueueShard(limits, version);
   const encodeJob = ([value, options]: TestJob): [Buffer, JobOptionEntry[]] => [
     encode(value),
     Object.entries(options) as JobOptionEntry[],
@@ -42,15 +40,15 @@ function createShard(limits: Partial<QueueLimits> = {}) {
       ]),
     /** Consumes all ready jobs, and returns their values. */
     take: (session = WORKER_A) => (shard.consume(session, 100) as unknown[][]).map(([, value]) => value),
-    dataBytes: () => replica.machine.resourceUsage()['queue_job_data_bytes']?.held,
+    dataBytes: () => shard.replica.machine.resourceUsage()['queue_job_data_bytes']?.held,
   };
 }
 
 type TestShard = ReturnType<typeof createShard>;
 
 /** Returns a shard in which job 1 holds the key and is in flight. */
-function createShardWithRunningJob(limits: Partial<QueueLimits> = {}): TestShard {
-  const shard = createShard(limits);
+function createShardWithRunningJob(limits: Partial<QueueLimits> = {}, version?: number): TestShard {
+  const shard = createShard(limits, version);
   shard.add('a', IGNORE);
   shard.take();
   return shard;
@@ -118,7 +116,7 @@ describe('unique jobs', () => {
 
   it('replaces the body and options of a waiting job, and records which job replaced it', () => {
     const shard = createShard();
-    shard.ask(PRODUCER, 'queue.keep', [60_000]);
+    shard.ask(PRODUCER, 'queue.configure', [[['keep_ms', 60_000]]]);
     shard.addAll(['a', IGNORE], ['other', {}]);
     expect(shard.add('b', { ...REPLACE, priority: 9, delay_ms: 5000 })).to.eql([3, 'added', 1, 0]);
     const [hasEnded, [event, , value]] = shard.replica.query('queue.report', [1], 'jobs') as [
@@ -133,8 +131,8 @@ describe('unique jobs', () => {
     [{ ...REPLACE, delay_ms: 1000 }, 400],
     [DEBOUNCE, 1000],
   ] as const) {
-    const expectDue = (shard: TestShard) => {
-      shard.replica.advance(due_ms - 1);
+    const expectDue = (shard: TestShard, ms: number = due_ms) => {
+      shard.replica.advance(ms - 1);
       expect(shard.take()).to.eql([]);
       shard.replica.advance(1);
       expect(shard.consume(WORKER_A, 100)).to.have.nested.property('[0][1]', 'latest');
@@ -149,8 +147,15 @@ describe('unique jobs', () => {
       expectDue(shard);
     });
 
-    it(`${effect} the delay of a job that waits for a retry with '${options.on_duplicate}'`, () => {
+    it(`uses the new delay for a job that waits for a retry with '${options.on_duplicate}'`, () => {
       const shard = createShardWithRunningJob();
+      shard.nack(WORKER_A, 1, 1, 400);
+      expect(shard.add('latest', options)).to.eql([2, 'added', 1, 0]);
+      expectDue(shard, 1000);
+    });
+
+    it(`${effect} the delay of a job that waits for a retry with '${options.on_duplicate}' under rules 4`, () => {
+      const shard = createShardWithRunningJob({}, RULES_V4);
       shard.nack(WORKER_A, 1, 1, 400);
       expect(shard.add('latest', options)).to.eql([2, 'added', 1, 0]);
       expectDue(shard);
@@ -166,8 +171,17 @@ describe('unique jobs', () => {
     });
   }
 
-  it('keeps one successor with the latest value, which is blocked during the retries of the running job', () => {
+  it('keeps one successor with the latest value, which runs instead of a retry of the running job', () => {
     const shard = createShardWithRunningJob();
+    expect(shard.add('b', REPLACE)).to.eql([2, 'added', 0, 1]);
+    expect(shard.add('c', REPLACE)).to.eql([3, 'added', 2, 1]);
+    expect(shard.add('d', IGNORE)).to.eql([3, 'duplicate']);
+    shard.nack(WORKER_A, 1, 1, 0);
+    expect([shard.take(), shard.states()]).to.eql([['c'], [0, 0, 1, 0]]);
+  });
+
+  it('keeps one successor with the latest value, which is blocked during retries under rules 4', () => {
+    const shard = createShardWithRunningJob({}, RULES_V4);
     expect(shard.add('b', REPLACE)).to.eql([2, 'added', 0, 1]);
     expect(shard.add('c', REPLACE)).to.eql([3, 'added', 2, 1]);
     expect(shard.add('d', IGNORE)).to.eql([3, 'duplicate']);
@@ -214,7 +228,7 @@ describe('unique jobs', () => {
   it('gives a redriven dead letter its key back', () => {
     const shard = createShardWithRunningJob();
     shard.ask(WORKER_A, 'queue.reject', [1, 1, 'no']);
-    shard.ask(PRODUCER, 'queue.redrive', [0]);
+    shard.ask(PRODUCER, 'queue.redrive_page', [0, null]);
     expect(shard.add('b', IGNORE)).to.eql([1, 'duplicate']);
   });
 
@@ -226,7 +240,7 @@ describe('unique jobs', () => {
       shard.ask(WORKER_A, 'queue.reject', [id, 1, 'no']);
     }
     shard.add(4, IGNORE);
-    expect(shard.ask(PRODUCER, 'queue.redrive', [0])).to.eql([3, 0]);
+    expect(shard.ask(PRODUCER, 'queue.redrive_page', [0, null])).to.eql([3, null]);
     shard.ask(PRODUCER, 'queue.discard', [2]);
     for (const id of [4, 1, 3]) {
       expect(shard.take()).to.eql([id]);

@@ -1,6 +1,7 @@
 /** A node of release 0.3.0 refuses a snapshot that has any row of an unknown table, even if that is a row count. */
 import { expect } from 'chai';
-import { RULES_V4, RULES_V5 } from '../../../../../node/engine/rules.js';
+import { RULES_V4 } from '../../../../../node/engine/rules.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../../node/raft/entry-batch.js';
 import { RowStore } from '../../../../differential/row-store.js';
 import { createQueueShard } from '../../../../support/services/queue-shard-fixture.js';
 
@@ -17,8 +18,7 @@ const PAGED_TABLES_OF_0_3_0 = [
 
 /** Returns the tables whose row count is in the first checkpoint of an empty shard. */
 function listCountedTables(rulesVersion: number): string[] {
-  const { switchRules, tables } = createQueueShard();
-  switchRules(rulesVersion);
+  const { tables } = createQueueShard({}, rulesVersion);
   tables.enableRowCounts();
   const store = new RowStore([]);
   store.commit([tables.beginCheckpoint().next(65_536, Buffer.alloc(65_536)) as Buffer]);
@@ -32,6 +32,6 @@ describe('the checkpoint of a shard during an upgrade from release 0.3.0', () =>
   });
 
   it('has the row counts of the new tables afterwards, so that startup does not read their rows', () => {
-    expect(listCountedTables(RULES_V5)).to.include.members(['queues.identities', 'queues.partitions']);
+    expect(listCountedTables(NEWEST_ENTRY_VERSION)).to.include.members(['queues.identities', 'queues.partitions']);
   });
 });

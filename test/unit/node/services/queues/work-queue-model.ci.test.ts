@@ -2,14 +2,18 @@
 import { expect } from 'chai';
 import * as fc from 'fast-check';
 import { encodeSweepEntry, encodeTickEntry, encodeTimestampEntry } from '../../../../../node/engine/log-entries.js';
+import { RULES_V3 } from '../../../../../node/engine/rules.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../../node/raft/entry-batch.js';
 import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
 import type { ApplyResult } from '../../../../../node/state-machine/group-machine.js';
 import type { ArgumentOf, OperationName } from '../../../../../protocol/schema/operations.js';
+import { toPositional } from '../../../../../protocol/schema/services/queues/queue-settings.js';
 import { loadRows, StrictTables } from '../../../../support/services/strict-tables.js';
-import { responseOf, TestReplica } from '../../../../support/services/test-replica.js';
+import { responseOf, TestReplica, VERSION_OF_0_1_0 } from '../../../../support/services/test-replica.js';
 import {
   type ConsumeRequest,
   type ModelMessage,
+  type ModelMessageState,
   QUEUE_NAMES,
   WorkQueueModel,
 } from '../../../../support/services/work-queue-model.js';
@@ -140,20 +144,24 @@ const anyWorkerDeathStep: fc.Arbitrary<QueueStep> = fc.oneof(
 
 /** The wall-clock time at which the cluster is bootstrapped. */
 const BOOTSTRAP_TIME_MS = 1_700_000_000_000;
+/** The model finishes all due work in one entry. */
+const MODEL_LIMITS = { work_rows_max: 1_000_000 };
 
 /** Runs each step on a shard, on a replica restored from the shard's last checkpoint, and on the model. */
 class ShardAndModel {
   readonly model = new WorkQueueModel();
   readonly #tables = new StrictTables();
-  readonly #replica = new TestReplica(createShardMachine('s0', this.#tables));
+  readonly #replica = new TestReplica(createShardMachine('s0', this.#tables, MODEL_LIMITS), VERSION_OF_0_1_0);
   #restoredReplica: TestReplica | undefined;
   readonly #lastSequenceBySession = new Map<number, number>();
   /** The receipts of all deliveries so far. */
   #receipts: (readonly [queue: string, id: number, delivery: number])[] = [];
 
-  /** Applies the first timestamp entry, which switches the shard to the rules that depend on wall-clock time. */
-  enableTimestamps(): void {
+  /** Leaves the rules of release 0.1.0, with the first timestamp entry. */
+  switchRules(version: number): void {
     this.model.hasTimestamps = true;
+    this.model.hasNewestRules = version === NEWEST_ENTRY_VERSION;
+    for (const replica of [this.#replica, this.#restoredReplica]) if (replica !== undefined) replica.version = version;
     this.#applyEntry(encodeTimestampEntry(BOOTSTRAP_TIME_MS + this.model.wallTime, false));
   }
 
@@ -175,40 +183,24 @@ class ShardAndModel {
         this.#consume(current);
         break;
       case 'redrive':
-        this.#runCommand(11, 'queue.redrive', [current.pick], current.queue, () => {
-          const dead = model.messagesInStates(current.queue, 'dead');
-          const redriven = dead.slice(0, current.pick || dead.length);
-          for (const job of redriven) Object.assign(job, { state: 'ready', failures: 0 });
-          model.serveWaiters(current.queue);
-          return [redriven.length, dead.length - redriven.length];
-        });
+        this.#redrive(current.queue, current.pick);
         break;
-      case 'purge': {
-        const state = (['', 'ready', 'delayed', 'dead', 'taken'] as const)[current.pick % 5] ?? '';
-        this.#runCommand(11, 'queue.purge', [state], current.queue, () => {
-          const states = state === '' ? (['ready', 'delayed', 'dead'] as const) : [state];
-          const jobs = model.messagesInStates(current.queue, ...states);
-          for (const job of jobs) model.drop(job);
-          model.serveWaiters(current.queue);
-          return [jobs.length, 0];
-        });
+      case 'purge':
+        this.#purge(current.queue, (['', 'ready', 'delayed', 'dead', 'taken'] as const)[current.pick % 5] ?? '');
         break;
-      }
-      case 'remove':
-        this.#runCommand(11, 'queue.remove', [current.pick], current.queue, () => {
+      case 'remove': {
+        const operation = model.hasNewestRules ? 'queue.discard' : 'queue.remove';
+        this.#runCommand(11, operation, [current.pick], current.queue, () => {
           const job = model.jobs.find(({ queue: jobQueue, id }) => jobQueue === current.queue && id === current.pick);
           if (job === undefined || job.state === 'lent') return 'NOT_FOUND';
-          model.drop(job);
+          model.cancelJob(job);
           model.serveWaiters(current.queue);
           return job.state;
         });
         break;
+      }
       case 'limit':
-        this.#runCommand(11, 'queue.set', [current.most, current.failures, null, null, null], current.queue, () => {
-          model.limitsByQueue.set(current.queue, current);
-          model.serveWaiters(current.queue);
-          return [current.most, current.failures, 30_000, 300_000, false];
-        });
+        this.#setLimits(current);
         break;
       case 'pass':
         this.#advanceTime(current.ms, 0);
@@ -239,7 +231,11 @@ class ShardAndModel {
     const { model } = this;
     for (const name of QUEUE_NAMES) {
       const jobs = model.messagesInStates(name, 'ready', 'delayed', 'taken', 'lent', 'dead');
-      const rows = this.#replica.query('queue.look', ['', 9, 0, 1000], name) as unknown[][];
+      const rows = this.#replica.query(
+        model.hasNewestRules ? 'queue.peek' : 'queue.look',
+        ['', 9, 0, 1000],
+        name,
+      ) as unknown[][];
       expect(
         rows.map(([id, state, , deliveries, failures, left, , priority]) => [
           id,
@@ -269,6 +265,59 @@ class ShardAndModel {
   expectReplicasMatch(): void {
     if (this.#restoredReplica !== undefined)
       expect(this.#restoredReplica.machine.fingerprint()).to.equal(this.#replica.machine.fingerprint());
+  }
+
+  #redrive(queue: string, most: number): void {
+    const { model } = this;
+    const expected = () => {
+      const dead = model.messagesInStates(queue, 'dead');
+      const redriven = dead.slice(0, most || dead.length);
+      for (const job of redriven) Object.assign(job, { state: 'ready', failures: 0 });
+      model.serveWaiters(queue);
+      return [redriven.length, dead.length - redriven.length] as const;
+    };
+    // The cursor of `queue.redrive_page` is opaque.
+    if (model.hasNewestRules)
+      this.#runCommand(
+        11,
+        'queue.redrive_page',
+        [most, null],
+        queue,
+        () => expected()[0],
+        (response) => (response as number[])[0],
+      );
+    else this.#runCommand(11, 'queue.redrive', [most], queue, expected);
+  }
+
+  #purge(queue: string, state: '' | Exclude<ModelMessageState, 'lent'>): void {
+    const { model } = this;
+    const expected = () => {
+      const states: ModelMessageState[] = state === '' ? ['ready', 'delayed', 'dead'] : [state];
+      if (state === 'taken' && model.hasNewestRules) states.push('lent');
+      const jobs = model.messagesInStates(queue, ...states);
+      for (const job of jobs) model.cancelJob(job);
+      model.serveWaiters(queue);
+      return [jobs.length, 0];
+    };
+    if (model.hasNewestRules) this.#runCommand(11, 'queue.clear', [state, 0], queue, expected);
+    else this.#runCommand(11, 'queue.purge', [state], queue, expected);
+  }
+
+  #setLimits({ queue, most, failures }: Extract<QueueStep, { do: 'limit' }>): void {
+    const { model } = this;
+    const expected = () => {
+      model.limitsByQueue.set(queue, { most, failures });
+      model.serveWaiters(queue);
+      return [most, failures, 30_000, 300_000, false];
+    };
+    const changes: ArgumentOf<'queue.configure'>[0] = [
+      ['concurrency', most],
+      ['max_deliver', failures],
+    ];
+    const positional = (response: unknown) =>
+      toPositional(Object.fromEntries(response as []) as Parameters<typeof toPositional>[0]);
+    if (model.hasNewestRules) this.#runCommand(11, 'queue.configure', [changes], queue, expected, positional);
+    else this.#runCommand(11, 'queue.set', [most, failures, null, null, null], queue, expected);
   }
 
   #advanceTime(ms: number, downtime_ms: number): void {
@@ -454,6 +503,7 @@ class ShardAndModel {
     argument: ArgumentOf<N>,
     queueName: string,
     expected: () => unknown,
+    toCompared = (response: unknown) => response,
   ): void {
     const lane = (this.#lastSequenceBySession.get(sessionId) ?? 0) + 1;
     this.#lastSequenceBySession.set(sessionId, lane);
@@ -467,9 +517,10 @@ class ShardAndModel {
       const response = responseOf(applied.outcome);
       const isDelivery = name === 'queue.consume' || name === 'queue.take';
       if (isDelivery && replica === this.#replica) this.#recordReceipts(queueName, response);
-      expect(isDelivery ? withoutBodies(response) : response, `${name} ${JSON.stringify(argument)}`).to.deep.equal(
-        expectedResponse,
-      );
+      expect(
+        isDelivery ? withoutBodies(response) : toCompared(response),
+        `${name} ${JSON.stringify(argument)}`,
+      ).to.deep.equal(expectedResponse);
       this.#checkSettledWaiters(applied);
     }
     model.settledWaiters = [];
@@ -503,7 +554,7 @@ class ShardAndModel {
     const cut = this.#tables.beginCheckpoint();
     while (cut.next(1000) !== null);
     cut.onFlushed();
-    const copy = new TestReplica(createShardMachine('s0', new StrictTables()));
+    const copy = new TestReplica(createShardMachine('s0', new StrictTables(), MODEL_LIMITS), this.#replica.version);
     loadRows(this.#tables.store, copy.machine);
     copy.machine.onRestored(this.#replica.time);
     copy.time = this.#replica.time;
@@ -539,33 +590,50 @@ const PURGE_THEN_DELIVER_STEPS: QueueStep[] = [
   { do: 'purge', queue: 'jobs', pick: 14 },
 ];
 
+/** A timeout frees a slot in the same entry in which the next job expires. The waiter must not get that job. */
+const TIMEOUT_THEN_EXPIRY_STEPS: QueueStep[] = [
+  { do: 'limit', queue: 'jobs', most: 1, failures: 2 },
+  { do: 'produce', queue: 'jobs', count: 1, priority: 4, delay: 0, expire: 0, every: 0, name: '' },
+  { do: 'ask', queue: 'jobs', session: 11, form: 'work', most: 1, wait: 0, visibility: 50 },
+  { do: 'produce', queue: 'jobs', count: 1, priority: 9, delay: 0, expire: 1000, every: 0, name: '' },
+  { do: 'ask', queue: 'jobs', session: 11, form: 'work', most: 1, wait: 100, visibility: 50 },
+  { do: 'pass', ms: 2000 },
+];
+
 describe('work queue state machine', () => {
+  const anySteps = (step: fc.Arbitrary<QueueStep>) => fc.array(step, { maxLength: 120, size: 'max' });
+  const examples: [QueueStep[]][] = [[SESSION_ID_REUSE_STEPS], [PURGE_THEN_DELIVER_STEPS], [TIMEOUT_THEN_EXPIRY_STEPS]];
+
+  /** Runs the steps before `switchAt` under the rules of release 0.1.0, and the others under the rules `version`. */
+  function expectToMatchModel(steps: readonly QueueStep[], version = NEWEST_ENTRY_VERSION, switchAt = 0): void {
+    const harness = new ShardAndModel();
+    for (const [i, current] of steps.entries()) {
+      if (i === switchAt) harness.switchRules(version);
+      harness.applyStep(current);
+    }
+    harness.expectReplicasMatch();
+  }
+
   it('matches a reference model under random operations, also after a restore from a checkpoint', async () => {
     await fc.assert(
-      fc.property(fc.array(anyStep, { maxLength: 120, size: 'max' }), (steps) => {
-        // Run under the rules of earlier releases, under the current rules, and with a switch halfway.
-        for (const switchAt of [-1, 0, steps.length >> 1]) {
-          const harness = new ShardAndModel();
-          for (const [i, current] of steps.entries()) {
-            if (i === switchAt) harness.enableTimestamps();
-            harness.applyStep(current);
-          }
-          harness.expectReplicasMatch();
-        }
-      }),
-      { numRuns: 20, examples: [[SESSION_ID_REUSE_STEPS], [PURGE_THEN_DELIVER_STEPS]] },
+      fc.property(anySteps(anyStep), (steps) => expectToMatchModel(steps)),
+      { numRuns: 40, examples },
     );
   });
 
   it('matches a reference model when workers die frequently and leave possible poison messages', async () => {
     await fc.assert(
-      fc.property(fc.array(anyWorkerDeathStep, { maxLength: 120, size: 'max' }), (steps) => {
-        const harness = new ShardAndModel();
-        harness.enableTimestamps();
-        for (const current of steps) harness.applyStep(current);
-        harness.expectReplicasMatch();
-      }),
+      fc.property(anySteps(anyWorkerDeathStep), (steps) => expectToMatchModel(steps)),
       { numRuns: 20 },
+    );
+  });
+
+  it('matches a reference model under the rules of releases 0.1.0 and 0.2.0, and with a switch halfway', async () => {
+    await fc.assert(
+      fc.property(anySteps(anyStep), (steps) => {
+        for (const switchAt of [-1, 0, steps.length >> 1]) expectToMatchModel(steps, RULES_V3, switchAt);
+      }),
+      { numRuns: 20, examples },
     );
   });
 });

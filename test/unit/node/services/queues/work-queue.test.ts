@@ -4,7 +4,9 @@
  */
 import { expect } from 'chai';
 import { writeDeliveries } from '../../../../../node/engine/fast-codec.js';
+import { RULES_V3, RULES_V5 } from '../../../../../node/engine/rules.js';
 import { Tables } from '../../../../../node/engine/tables/tables.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../../node/raft/entry-batch.js';
 import { backoffDelay } from '../../../../../node/services/queues/delivery/backoff.js';
 import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
 import { encode } from '../../../../../protocol/encoding/codec.js';
@@ -19,7 +21,7 @@ import {
   WORKER_B,
 } from '../../../../support/services/queue-shard-fixture.js';
 import { loadRows, rowsOf } from '../../../../support/services/strict-tables.js';
-import { responseOf, TestReplica } from '../../../../support/services/test-replica.js';
+import { responseOf, TestReplica, VERSION_OF_0_1_0 } from '../../../../support/services/test-replica.js';
 import { patch } from '../../../../support/stub.js';
 
 describe('a work queue', () => {
@@ -101,7 +103,7 @@ describe('a work queue', () => {
     expect(nack(WORKER_A, 1, 5)).to.deep.equal(['dead', 0]);
     expect(consume(WORKER_A)).to.deep.equal([]);
     expect(states()).to.deep.equal([0, 0, 0, 1]);
-    expect(ask(PRODUCER, 'queue.redrive', [0])).to.deep.equal([1, 0]);
+    expect(ask(PRODUCER, 'queue.redrive_page', [0, null])).to.deep.equal([1, null]);
     expect(consume(WORKER_A), 'the redrive resets the failure count').to.deep.equal([[1, 'poison', 6, 0]]);
   });
 
@@ -136,16 +138,16 @@ describe('a work queue', () => {
     consume(WORKER_A);
     expect(ask(WORKER_A, 'queue.reject', [1, 1, 'no such customer'])).to.equal('dead');
     expect(states()).to.deep.equal([0, 0, 0, 1]);
-    expect(replica.query('queue.look', ['dead', 9, 0, 10], 'jobs')).to.deep.equal([
+    expect(replica.query('queue.peek', ['dead', 9, 0, 10], 'jobs')).to.deep.equal([
       [1, 'dead', encode('a'), 1, 0, 0, 'no such customer', 4],
     ]);
   });
 
-  it("keeps a dead letter's last error and stack trace until it is redriven", () => {
+  it("keeps a job's last error and stack trace during its retries and as a dead letter, until it is redriven", () => {
     const { replica, produce, consume, ask } = createQueueShard();
     produce('a');
     const failureDetails = () => [
-      (replica.query('queue.look', ['', 9, 0, 1], 'jobs') as unknown[][]).map(([, state, , , , , reason]) => [
+      (replica.query('queue.peek', ['', 9, 0, 1], 'jobs') as unknown[][]).map(([, state, , , , , reason]) => [
         state,
         reason,
       ]),
@@ -154,15 +156,43 @@ describe('a work queue', () => {
     for (let delivery = 1; delivery <= 5; delivery++) {
       consume(WORKER_A);
       ask(WORKER_A, 'queue.fail', [1, delivery, 0, `no file ${delivery}`, `at line ${delivery}`]);
-      if (delivery < 5) expect(failureDetails()).to.deep.equal([[['ready', '']], ['', '']]);
+      if (delivery < 5)
+        expect(failureDetails()).to.deep.equal([[['ready', `no file ${delivery}`]], [`at line ${delivery}`, '']]);
     }
     expect(failureDetails()).to.deep.equal([[['dead', 'no file 5']], ['at line 5', '']]);
-    ask(PRODUCER, 'queue.redrive', [0]);
+    ask(PRODUCER, 'queue.redrive_page', [0, null]);
     expect(failureDetails()).to.deep.equal([[['ready', '']], ['', '']]);
+  });
+
+  it('keeps no error of a job that waits for a retry under the rules of release 0.2.0', () => {
+    const { replica, produce, consume, ask } = createQueueShard({}, RULES_V3);
+    produce('a');
+    consume(WORKER_A);
+    ask(WORKER_A, 'queue.fail', [1, 1, 0, 'no file', 'at line 1']);
+    expect(replica.query('queue.look', ['', 9, 0, 1], 'jobs')).to.deep.equal([
+      [1, 'ready', encode('a'), 1, 1, 0, '', 4],
+    ]);
+    expect(replica.query('queue.stacks', [[1]], 'jobs')).to.deep.equal(['']);
   });
 
   it('records a reason for a dead letter that timed out or whose worker died', () => {
     const { replica, produce, consume, ask, end } = createQueueShard();
+    ask(PRODUCER, 'queue.configure', [[['max_deliver', 1]]]);
+    produce('slow');
+    consume(WORKER_A, 1, 1000);
+    replica.advance(1000);
+    produce('deadly');
+    consume(WORKER_A);
+    end(WORKER_A);
+    const rows = replica.query('queue.peek', ['dead', 9, 0, 9], 'jobs') as unknown[][];
+    expect(rows.map(([, , , , , , reason]) => reason)).to.deep.equal([
+      'the visibility timeout expired before the worker acknowledged the message',
+      "the worker's session ended while this was its only message in flight",
+    ]);
+  });
+
+  it('records a reason for a dead letter that timed out or whose worker died, in the words of release 0.2.0', () => {
+    const { replica, produce, consume, ask, end } = createQueueShard({}, RULES_V3);
     ask(PRODUCER, 'queue.set', [null, 1, null, null, null]);
     produce('slow');
     consume(WORKER_A, 1, 1000);
@@ -253,7 +283,7 @@ describe('a work queue', () => {
     const priorities = [4, 0, 9, 4, 9];
     for (const priority of priorities) produce(priority, { priority });
     ask(PRODUCER, 'queue.enqueue', [encode('plain')]);
-    expect((replica.query('queue.look', ['', 9, 3, 2], 'jobs') as unknown[][]).map(([id]) => id)).to.deep.equal([5, 1]);
+    expect((replica.query('queue.peek', ['', 9, 3, 2], 'jobs') as unknown[][]).map(([id]) => id)).to.deep.equal([5, 1]);
     expect((consume(WORKER_A, 9) as unknown[][]).map(([id]) => id)).to.deep.equal([3, 5, 1, 4, 6, 2]);
     expect(produce('x', { priority: 10 })).to.equal('INVALID');
   });
@@ -285,8 +315,8 @@ describe('a work queue', () => {
     expect(produce('tick', { every_ms: 60_000, dedup: 'cron' }), 'the recurring message is deduplicated').to.deep.equal(
       [[1, true]],
     );
-    expect(ask(PRODUCER, 'queue.remove', [1])).to.equal('delayed');
-    ask(PRODUCER, 'queue.purge', ['']);
+    expect(ask(PRODUCER, 'queue.discard', [1])).to.equal('delayed');
+    ask(PRODUCER, 'queue.clear', ['', 0]);
     replica.advance(60_000);
     expect(states()).to.deep.equal([0, 0, 0, 0]);
     expect(produce('tick', { every_ms: 60_000, dedup: 'cron' })).to.deep.equal([[5, false]]);
@@ -295,60 +325,73 @@ describe('a work queue', () => {
   it('enforces the concurrency limit across all workers, and delivers nothing while paused', () => {
     const { run, ask, produce, consume, states } = createQueueShard();
     for (let i = 1; i <= 5; i++) produce(i);
-    expect(ask(PRODUCER, 'queue.set', [2, null, null, null, null])).to.deep.equal([2, 5, 30_000, 300_000, false]);
+    expect(ask(PRODUCER, 'queue.configure', [[['concurrency', 2]]])).to.deep.include(['concurrency', 2]);
     expect(consume(WORKER_A, 9)).to.have.length(2);
     expect(consume(WORKER_B, 9)).to.deep.equal([]);
     expect(ask(WORKER_B, 'queue.consume', [9, 1000, 0, false])).to.equal('PENDING');
     expect(servedWaiters(run(WORKER_A, 'queue.ack', [[[1, 1]], []])), 'the ack frees one slot').to.deep.equal([
       [WORKER_B, [[3, 3, 1, 0]]],
     ]);
-    ask(PRODUCER, 'queue.set', [null, null, null, null, true]);
+    ask(PRODUCER, 'queue.configure', [[['paused', true]]]);
     ask(WORKER_B, 'queue.consume', [9, 1000, 0, false]);
     expect(servedWaiters(run(WORKER_A, 'queue.ack', [[[2, 1]], []]))).to.deep.equal([]);
     expect(ask(PRODUCER, 'queue.dequeue', [0])).to.equal(null);
-    expect(servedWaiters(run(PRODUCER, 'queue.set', [null, null, null, null, false]))).to.deep.equal([
+    expect(servedWaiters(run(PRODUCER, 'queue.configure', [[['paused', false]]]))).to.deep.equal([
       [WORKER_B, [[4, 4, 1, 0]]],
     ]);
     expect(states()).to.deep.equal([1, 0, 2, 0]);
   });
 
-  it('spreads deliveries evenly under a rate limit, and serves waiters as soon as the limit allows', () => {
-    const { replica, ask, run, ack, produce } = createQueueShard();
-    for (let i = 1; i <= 100; i++) produce(i);
-    expect(ask(PRODUCER, 'queue.rate', [20])).to.equal(20);
-    const deliveries: number[] = [];
-    const startTime = replica.time;
-    const recordDeliveries = (values: unknown) => {
-      for (const [id] of values as [number][]) {
-        deliveries.push(replica.time - startTime);
-        ack(WORKER_A, id, 1);
+  for (const [title, rules, perSecond_min, perSecond_max] of [
+    [
+      'spreads deliveries evenly under a rate limit, and serves waiters as soon as the limit allows',
+      NEWEST_ENTRY_VERSION,
+      18,
+      20,
+    ],
+    ['can exceed a rate limit by its burst under the rules of release 0.2.0', RULES_V3, 19, 22],
+  ] as const)
+    it(title, () => {
+      const { replica, ask, run, ack, produce } = createQueueShard({}, rules);
+      const setRate = (rate: number) =>
+        rules === RULES_V3
+          ? expect(ask(PRODUCER, 'queue.rate', [rate])).to.equal(rate)
+          : expect(ask(PRODUCER, 'queue.configure', [[['rate', rate]]])).to.deep.include(['rate', rate]);
+      for (let i = 1; i <= 100; i++) produce(i);
+      setRate(20);
+      const deliveries: number[] = [];
+      const startTime = replica.time;
+      const recordDeliveries = (values: unknown) => {
+        for (const [id] of values as [number][]) {
+          deliveries.push(replica.time - startTime);
+          ack(WORKER_A, id, 1);
+        }
+      };
+      for (let isWaiting = false; deliveries.length < 60;) {
+        if (!isWaiting) {
+          const { outcome } = run(WORKER_A, 'queue.consume', [5, 60_000, 0, false]);
+          isWaiting = outcome?.form === 'pending';
+          if (!isWaiting) recordDeliveries(decodeDeliveries(outcome));
+          continue;
+        }
+        // The shard's own deadline triggers the next delivery.
+        const [settledWaiters] = servedWaiters(replica.advance(replica.machine.deadline() - replica.time)) as [
+          number,
+          unknown,
+        ][];
+        if (settledWaiters === undefined) continue;
+        isWaiting = false;
+        recordDeliveries(settledWaiters[1]);
       }
-    };
-    for (let isWaiting = false; deliveries.length < 60;) {
-      if (!isWaiting) {
-        const { outcome } = run(WORKER_A, 'queue.consume', [5, 60_000, 0, false]);
-        isWaiting = outcome?.form === 'pending';
-        if (!isWaiting) recordDeliveries(decodeDeliveries(outcome));
-        continue;
-      }
-      // The shard's own deadline triggers the next delivery.
-      const [settledWaiters] = servedWaiters(replica.advance(replica.machine.deadline() - replica.time)) as [
-        number,
-        unknown,
-      ][];
-      if (settledWaiters === undefined) continue;
-      isWaiting = false;
-      recordDeliveries(settledWaiters[1]);
-    }
-    for (let from = 0; from < 2000; from += 50)
-      expect(deliveries.filter((time) => time >= from && time < from + 1000).length, `from ${from} ms on`).to.be.within(
-        19,
-        22,
-      );
-    expect(deliveries[2]).to.equal(0);
-    expect(ask(PRODUCER, 'queue.rate', [0])).to.equal(0);
-    expect(run(WORKER_A, 'queue.consume', [40, 0, 0, false]).outcome).to.have.property('form', 'result');
-  });
+      for (let from = 0; from < 2000; from += 50)
+        expect(
+          deliveries.filter((time) => time >= from && time < from + 1000).length,
+          `from ${from} ms on`,
+        ).to.be.within(perSecond_min, perSecond_max);
+      expect(deliveries[2]).to.equal(0);
+      setRate(0);
+      expect(run(WORKER_A, 'queue.consume', [40, 0, 0, false]).outcome).to.have.property('form', 'result');
+    });
 
   describe('with message groups', () => {
     /** Creates a test queue whose `produce` uses the first letter of each message name (`a1`) as the message group. */
@@ -385,11 +428,13 @@ describe('a work queue', () => {
       expect(take()).to.deep.equal(['a1']);
       ask(WORKER_A, 'queue.reject', [1, 2, '']);
       expect(take()).to.deep.equal(['a2']);
-      ask(PRODUCER, 'queue.redrive', [0]);
+      ask(PRODUCER, 'queue.redrive_page', [0, null]);
       expect(states(), 'the redriven message also has to wait').to.deep.equal([0, 2, 1, 0]);
       ack(WORKER_A, 2, 1);
       expect(take()).to.deep.equal(['a1']);
-      expect(ask(PRODUCER, 'queue.remove', [1])).to.equal('taken');
+      expect(ask(PRODUCER, 'queue.discard', [1])).to.equal('taken');
+      expect(take(), 'the handler of the removed message can still be running').to.deep.equal([]);
+      ack(WORKER_A, 1, 3);
       expect(take()).to.deep.equal(['a3']);
       ack(WORKER_A, 3, 1);
       produce('a4');
@@ -422,7 +467,7 @@ describe('a work queue', () => {
       copy.machine.onRestored(replica.time);
       patch(copy, { time: replica.time, index: replica.index });
       for (const target of [replica, copy]) target.run(WORKER_A, 3, 'queue.ack', [[[1, 1]], []], { name: 'jobs' });
-      expect(copy.query('queue.look', ['', 9, 0, 9], 'jobs')).to.deep.equal([
+      expect(copy.query('queue.peek', ['', 9, 0, 9], 'jobs')).to.deep.equal([
         [2, 'ready', encode('a2'), 0, 0, 0, '', 4],
       ]);
       expect(copy.machine.fingerprint()).to.equal(replica.machine.fingerprint());
@@ -503,7 +548,7 @@ describe('a work queue', () => {
     const { replica, ask, produce, consume, states } = createQueueShard();
     for (const priority of [4, 9]) produce(priority, { priority });
     consume(WORKER_A, 2, 1000);
-    ask(PRODUCER, 'queue.set', [1, null, null, null, null]);
+    ask(PRODUCER, 'queue.configure', [[['concurrency', 1]]]);
     expect(ask(WORKER_A, 'queue.extend', [1, 1, 5000]), 'the worker still has the message').to.equal(5000);
     replica.advance(1000);
     expect(ask(WORKER_A, 'queue.extend', [2, 1, 5000])).to.equal('STALE_RECEIPT');
@@ -524,25 +569,33 @@ describe('a work queue', () => {
       addDeadLetters(jobs, 2);
       for (const value of ['a', 'b']) expect(jobs.produce(value)).to.be.an('array');
       expect(jobs.produce('c')).to.equal('QUEUE_FULL');
-      expect(jobs.ask(PRODUCER, 'queue.redrive', [0]), 'the redrive would exceed the limit').to.equal('QUEUE_FULL');
+      expect(jobs.ask(PRODUCER, 'queue.redrive_page', [0, null]), 'the redrive would exceed the limit').to.equal(
+        'QUEUE_FULL',
+      );
       jobs.consume(WORKER_B);
       jobs.ack(WORKER_B, 3, 1);
-      expect(jobs.ask(PRODUCER, 'queue.redrive', [0]), 'one dead letter fits').to.deep.equal([1, 1]);
+      expect(jobs.ask(PRODUCER, 'queue.redrive_page', [0, null]), 'one dead letter fits').to.deep.equal([1, [4, 1, 4]]);
       expect(jobs.states()).to.deep.equal([2, 0, 0, 1]);
     });
 
-    it('keeps retrying a failed message if the dead-letter queue is full', () => {
+    it('dead-letters every accepted message, and rejects new ones at twice the limit', () => {
       const jobs = createQueueShard({ messages_max: 1 });
+      addDeadLetters(jobs, 2);
+      expect([jobs.states(), jobs.produce('a')]).to.deep.equal([[0, 0, 0, 2], 'QUEUE_FULL']);
+    });
+
+    it('keeps retrying a failed message if the dead-letter queue is full under rules 5', () => {
+      const jobs = createQueueShard({ messages_max: 1 }, RULES_V5);
       addDeadLetters(jobs, 1);
       jobs.produce('a');
-      jobs.ask(PRODUCER, 'queue.set', [null, 1, null, null, null]);
+      jobs.ask(PRODUCER, 'queue.configure', [[['max_deliver', 1]]]);
       jobs.consume(WORKER_A);
       expect(jobs.ask(WORKER_A, 'queue.reject', [2, 1, ''])).to.equal('QUEUE_FULL');
       expect(jobs.nack(WORKER_A, 2, 1, 500)).to.deep.equal(['delayed', 500]);
     });
 
-    it('counts dead letters toward the limit while a member may run an earlier release', () => {
-      const jobs = createQueueShard({ messages_max: 1 }, true);
+    it('counts dead letters toward the limit under the rules of release 0.1.0', () => {
+      const jobs = createQueueShard({ messages_max: 1 }, VERSION_OF_0_1_0);
       addDeadLetters(jobs, 1);
       expect(jobs.produce('a')).to.equal('QUEUE_FULL');
     });
@@ -550,7 +603,7 @@ describe('a work queue', () => {
 
   it('counts messages with equal deduplication IDs toward the limit if deduplication is disabled', () => {
     const { ask, states } = createQueueShard({ messages_max: 2 });
-    ask(PRODUCER, 'queue.set', [null, null, null, 0, null]);
+    ask(PRODUCER, 'queue.configure', [[['dedup_window_ms', 0]]]);
     const duplicates: ArgumentOf<'queue.produce'> = [[1, 2, 3].map(() => [encode('a'), 0, 4, 'order-7', 0]), 0];
     expect(ask(PRODUCER, 'queue.produce', duplicates)).to.equal('QUEUE_FULL');
     expect(states()).to.deep.equal([0, 0, 0, 0]);
@@ -590,30 +643,38 @@ describe('a work queue', () => {
     consume(WORKER_A);
     replica.advance(2000);
     expect(replica.query('queue.list', ['*', '', 10])).to.deep.equal([
-      ['jobs', 2, 1, 1, 0, 2000, 1, [1_000_000, 5, 30_000, 300_000, false]],
+      ['jobs', 2, 1, 1, 0, 2000, 1, [1_000_000, 5, 30_000, 300_000, false], 0],
     ]);
-    expect(replica.query('queue.look', ['', 9, 0, 10], 'jobs')).to.deep.equal([
+    expect(replica.query('queue.peek', ['', 9, 0, 10], 'jobs')).to.deep.equal([
       [1, 'taken', encode(1), 1, 0, 28_000, '', 4],
       [2, 'ready', encode(2), 0, 0, 0, '', 4],
       [3, 'ready', encode(3), 0, 0, 0, '', 4],
       [4, 'delayed', encode(4), 0, 0, 7000, '', 4],
     ]);
-    expect(ask(PRODUCER, 'queue.remove', [2])).to.equal('ready');
-    expect(ask(PRODUCER, 'queue.remove', [2])).to.equal('NOT_FOUND');
-    expect(ask(PRODUCER, 'queue.purge', ['delayed'])).to.deep.equal([1, 0]);
-    expect(ask(PRODUCER, 'queue.purge', [''])).to.deep.equal([1, 0]);
+    expect(ask(PRODUCER, 'queue.discard', [2])).to.equal('ready');
+    expect(ask(PRODUCER, 'queue.discard', [2])).to.equal('NOT_FOUND');
+    expect(ask(PRODUCER, 'queue.clear', ['delayed', 0])).to.deep.equal([1, 0]);
+    expect(ask(PRODUCER, 'queue.clear', ['', 0])).to.deep.equal([1, 0]);
     expect(states(), 'the purge keeps in-flight messages').to.deep.equal([0, 0, 1, 0]);
+  });
+
+  it('lists a queue without its count of blocked messages under the rules of release 0.2.0', () => {
+    const { replica, produce } = createQueueShard({}, RULES_V3);
+    produce('a');
+    expect(replica.query('queue.list', ['*', '', 10])).to.deep.equal([
+      ['jobs', 1, 0, 0, 0, 0, 0, [1_000_000, 5, 30_000, 300_000, false]],
+    ]);
   });
 
   it('rejects invalid arguments and requests that exceed a limit', () => {
     const { ask, produce } = createQueueShard({ dedup_bytes_max: 50, queues_max: 1 });
     expect(ask(WORKER_A, 'queue.consume', [0, 0, 0, false])).to.equal('INVALID');
     expect(ask(WORKER_A, 'queue.consume', [1, 0, 43_200_001, false])).to.equal('INVALID');
-    expect(ask(PRODUCER, 'queue.set', [null, 256, null, null, null])).to.equal('INVALID');
+    expect(ask(PRODUCER, 'queue.configure', [[['max_deliver', 256]]])).to.equal('INVALID');
     produce(1, { dedup: 'a' });
     expect(produce(2, { dedup: 'b' })).to.equal('QUEUE_FULL');
-    expect(ask(PRODUCER, 'queue.set', [1, null, null, null, null])).to.be.an('array');
-    expect(ask(PRODUCER, 'queue.set', [1, null, null, null, null], 'other')).to.equal('QUEUE_LIMIT');
+    expect(ask(PRODUCER, 'queue.configure', [[['concurrency', 1]]])).to.be.an('array');
+    expect(ask(PRODUCER, 'queue.configure', [[['concurrency', 1]]], 'other')).to.equal('QUEUE_LIMIT');
     for (const name of Object.keys(OPERATIONS) as OperationName[])
       if (name.startsWith('queue.') && OPERATIONS[name].kind === 'command')
         expect(ask(WORKER_A, name, ['?', '?', '?'] as never), name).to.equal('INVALID');

@@ -1,7 +1,6 @@
 /** Tests semaphores whose limit comes with each request, and the reads that show holders and waiters. */
 import { expect } from 'chai';
 import * as fc from 'fast-check';
-import { RULES_V9 } from '../../../../../node/engine/rules.js';
 import { SEMAPHORE_LIMITS } from '../../../../../node/services/semaphores/semaphores.js';
 import { SemaphoreTables } from '../../../../../node/services/semaphores/state.js';
 import type { ResultOf } from '../../../../../protocol/schema/operations.js';
@@ -14,7 +13,6 @@ describe('a semaphore with a limit in each request', () => {
 
   function start(): void {
     group = new LockGroup({}, { semaphores: { ...SEMAPHORE_LIMITS, semaphores_max: 1 } });
-    group.replica.version = RULES_V9;
     a = group.openSession('anna');
     b = group.openSession('bert');
   }

@@ -195,6 +195,8 @@ describe('semaphore service', () => {
         }
         lockGroup.expire(...parties);
         expect(lockGroup.resourceUsage()).to.deep.equal({ semaphores: 1 });
+        // Waiters of an ending session can have deferred the semaphore to the next entry.
+        lockGroup.wait(0);
         expect(lockGroup.coordination.machine.deadline()).to.equal(Number.POSITIVE_INFINITY);
       }),
       { numRuns: 200 },

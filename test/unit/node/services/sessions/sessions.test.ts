@@ -1,25 +1,27 @@
 /** Tests how log entries open and end sessions, and that a session's state in the coordination group ends with it. */
 import { expect } from 'chai';
-import {
-  encodeCommandEntry,
-  encodeExpireEntry,
-  encodeSweepEntry,
-  encodeTimestampEntry,
-} from '../../../../../node/engine/log-entries.js';
+import { encodeCommandEntry, encodeExpireEntry, encodeSweepEntry } from '../../../../../node/engine/log-entries.js';
 import { Tables } from '../../../../../node/engine/tables/tables.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../../node/raft/entry-batch.js';
 import { SessionService } from '../../../../../node/services/sessions/sessions.js';
 import { createCoordinationMachine } from '../../../../../node/state-machine/create-machines.js';
 import { OPERATIONS } from '../../../../../protocol/schema/operations.js';
 import { SESSION_SERVICE } from '../../../../../protocol/schema/services/sessions.js';
 import { CrowdedGroup } from '../../../../support/services/crowded-group.js';
-import { commandEnvelope, responseOf, TestReplica } from '../../../../support/services/test-replica.js';
+import {
+  commandEnvelope,
+  responseOf,
+  startMachine,
+  TestReplica,
+  VERSION_OF_0_1_0,
+} from '../../../../support/services/test-replica.js';
 
 const LISTED_SESSIONS_MAX = SESSION_SERVICE.limits.session_rows_max.value;
 
-function createCoordinationGroup(limits: { sessions_max?: number } = {}) {
+function createCoordinationGroup(limits: { sessions_max?: number } = {}, version = NEWEST_ENTRY_VERSION) {
   const tables = new Tables();
   const { machine, sessions } = createCoordinationMachine(tables, limits);
-  const c = new TestReplica(machine);
+  const c = new TestReplica(machine, version);
   const open = (client = 'cli-1', ttl_ms = 10_000) => c.execute(0, 0, 'session.open', [client, ttl_ms]);
   return {
     tables,
@@ -44,7 +46,8 @@ describe('session service', () => {
 
   it("lets a cache's session expire by TTL if another client closes it, because the cache may still serve hits", () => {
     const { c, sessions, openSession } = createCoordinationGroup();
-    const [cache, other, next] = [openSession('cache:n1'), openSession('cli-1'), openSession('cache:n1')];
+    const openCache = () => c.execute(0, 0, 'session.open', ['cache:n1', 10_000], { name: 'cache' }) as number;
+    const [cache, other, next] = [openCache(), openSession('cli-1'), openCache()];
     expect(c.execute(other, 1, 'session.close', [cache])).to.equal(true);
     expect([sessions.isOpen(cache), sessions.isExpiring(cache)]).to.deep.equal([true, true]);
     expect(c.execute(next, 1, 'session.close', [cache]), 'closed by the next instance of the same node').to.equal(true);
@@ -53,11 +56,11 @@ describe('session service', () => {
     expect(sessions.isOpen(next)).to.equal(false);
   });
 
-  it('distinguishes cache sessions from client sessions with the same name, once all members support it', () => {
-    const { c, sessions, openSession } = createCoordinationGroup();
+  it('distinguishes cache sessions from client sessions with the same name, after the upgrade from 0.1.0', () => {
+    const { c, sessions, openSession } = createCoordinationGroup({}, VERSION_OF_0_1_0);
     const open = (name: string) => c.execute(0, 0, 'session.open', ['cache:n1', 10_000], { name }) as number;
     const before = openSession('cache:n1');
-    c.apply(encodeTimestampEntry(1_000_000, false));
+    c.switchRules();
     const [cache, client, other] = [open('cache'), open(''), openSession('cli-1')];
     const nodes = [before, cache, client, other].map((id) => [...sessions.allWithNodes(id)][0]?.node);
     expect(nodes).to.deep.equal(['n1', 'n1', undefined, undefined]);
@@ -179,6 +182,7 @@ describe('session service', () => {
 
   it('leaves no rows after a session closes', () => {
     const { c, openSession, tables } = createCoordinationGroup();
+    startMachine(c.machine);
     const empty = tables.fingerprint();
     const id = openSession();
     c.execute(id, 1, 'session.close', [999]);

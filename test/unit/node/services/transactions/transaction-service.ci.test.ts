@@ -1,6 +1,8 @@
 /** Tests how transactions wait for their keys in a shard, and the limits on waiting and on the work of one log entry. */
 import { expect } from 'chai';
 import { encodeSweepEntry, encodeTimestampEntry } from '../../../../../node/engine/log-entries.js';
+import { RULES_V5 } from '../../../../../node/engine/rules.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../../node/raft/entry-batch.js';
 import { CoherenceService } from '../../../../../node/services/cache/coherence-service.js';
 import { ValueStore } from '../../../../../node/services/cache/key-store.js';
 import { CACHE_LINE_LIMITS, type CacheLineLimits } from '../../../../../node/services/cache/limits.js';
@@ -174,20 +176,42 @@ describe('transactions in a shard', () => {
     return counts;
   }
 
-  it('spreads a chain of 3,000 waiting transactions over several log entries', () => {
-    const give = take('0{t}', 'X');
-    for (let i = 0; i < 3000; i++) commit(writing(i, `${i}{t}`, `${i + 1}{t}`), CLIENT + (i % 3));
-    expect(completionsPerEntry(give())).to.deep.equal([500, 500, 500, 500, 500, 500]);
-    expect([read('1500{t}'), jobCount(), waitingBytes(), directory().lines.size]).to.deep.equal([1500, 3000, 0, 0]);
+  for (const [condition, rules, chainCounts, largeCounts] of [
+    ['', NEWEST_ENTRY_VERSION, [...Array(93).fill(32), 24], [2, 2, 2, 2, 2, 2]],
+    [' under rules 5', RULES_V5, [500, 500, 500, 500, 500, 500], [10, 2]],
+  ] as const) {
+    it(`spreads a chain of 3,000 waiting transactions over several log entries${condition}`, () => {
+      shard.version = rules;
+      const give = take('0{t}', 'X');
+      for (let i = 0; i < 3000; i++) commit(writing(i, `${i}{t}`, `${i + 1}{t}`), CLIENT + (i % 3));
+      expect(completionsPerEntry(give())).to.deep.equal(chainCounts);
+      expect([read('1500{t}'), jobCount(), waitingBytes(), directory().lines.size]).to.deep.equal([1500, 3000, 0, 0]);
+    });
+
+    it(`spreads waiting transactions with large values over several log entries${condition}`, () => {
+      shard.version = rules;
+      const give = take(A, 'X');
+      for (let i = 0; i < 12; i++) commit(writing(Buffer.alloc(850_000), A));
+      expect(completionsPerEntry(give())).to.deep.equal(largeCounts);
+    });
+  }
+
+  it('visits a shared wait queue a few times per entry if a newer token ends many waiting transactions', () => {
+    take(A, 'X');
+    for (let i = 0; i < 100; i++) commit(writing(1, A, `${i}{t}`), CLIENT, 'lock:1');
+    const { lines } = directory();
+    const touch = lines.touch.bind(lines);
+    let visits = 0;
+    lines.touch = (key) => {
+      visits++;
+      touch(key);
+    };
+    expect(completionsPerEntry(run(OTHER_CLIENT, 'line.read', [], B, 'lock:2'))).to.deep.equal([84, 16]);
+    expect(visits, 'one visit for each other key').to.be.within(101, 130);
   });
 
-  it('spreads waiting transactions with large values over several log entries', () => {
-    const give = take(A, 'X');
-    for (let i = 0; i < 12; i++) commit(writing(Buffer.alloc(850_000), A));
-    expect(completionsPerEntry(give())).to.deep.equal([10, 2]);
-  });
-
-  it('visits each wait queue once if one entry ends many waiting transactions', () => {
+  it('visits each wait queue once if one entry ends many waiting transactions under rules 5', () => {
+    shard.version = RULES_V5;
     take(A, 'X');
     for (let i = 0; i < 100; i++) commit(writing(1, A, `${i}{t}`), CLIENT, 'lock:1');
     const { lines } = directory();

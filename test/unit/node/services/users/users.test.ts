@@ -7,6 +7,7 @@ import { decode, encode } from '../../../../../protocol/encoding/codec.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../../../../protocol/schema/operations.js';
 import { generateSecret, hashSecret, parseSecret } from '../../../../../protocol/secrets/secret.js';
 import { encodeEnvelope } from '../../../../../protocol/wire/envelope.js';
+import { positionAt, startMachine } from '../../../../support/services/test-replica.js';
 
 const CA_FINGERPRINT = Buffer.alloc(16, 7);
 const CLUSTER_IDENTITY = { tls_name: 'concord', authorityId: CA_FINGERPRINT };
@@ -38,6 +39,7 @@ describe('secret format', () => {
 describe('user service', () => {
   const tables = new Tables();
   let { machine, users } = createCoordinationMachine(tables);
+  startMachine(machine);
   let index = 0;
   let lane = 0;
 
@@ -47,7 +49,7 @@ describe('user service', () => {
     const target = { name: '', fence: '', principal: '' };
     const body = encode(argument);
     const bytes = encodeEnvelope({ ...position, ...target, operation: OPERATIONS[name].number, body });
-    const { outcome } = machine.applyEntry(encodeCommandEntry(bytes), { index: ++index, term: 1, time });
+    const { outcome } = machine.applyEntry(encodeCommandEntry(bytes), positionAt(++index, time));
     return outcome?.form === 'result' ? decode(outcome.bytes) : outcome?.form === 'rejection' ? outcome.code : outcome;
   }
   const [firstHash, secondHash, thirdHash] = ['1', '2', '3'].map((text) => hashSecret(text)) as [

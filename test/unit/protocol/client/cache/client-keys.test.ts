@@ -3,7 +3,6 @@
  * cache.
  */
 import { expect } from 'chai';
-import { encodeTickEntry } from '../../../../../node/engine/log-entries.js';
 import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
 import { listKeys } from '../../../../../protocol/client/cache/key-listing.js';
 import type { KeysOptions } from '../../../../../protocol/client/types.js';
@@ -71,7 +70,6 @@ describe('client listing of keys by prefix', () => {
   it('excludes an expired key that no log entry has removed yet', () => {
     const shard = new TestReplica(createShardMachine('s0'));
     shard.run(1, 1, 'line.write', [encode(1), 50, null], { name: 'a' });
-    shard.machine.applyEntry(encodeTickEntry(), { index: 1000, term: 1, time: 0, version: 4 });
     const listedAt = (time: number) =>
       responseOf(shard.machine.read(CACHE_SERVICE.operations['line.keys'].number, encode(['', '', 10]), '', time));
     expect([listedAt(49), listedAt(50)]).to.deep.equal([[['a', true]], [['a', false]]]);

@@ -1,6 +1,7 @@
 /** Tests how idle BullMQ workers are notified, and how they return jobs that they have not started. */
 import { expect } from 'chai';
-import { RULES_V9, RULES_V10 } from '../../../../../../node/engine/rules.js';
+import { RULES_V9 } from '../../../../../../node/engine/rules.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../../../node/raft/entry-batch.js';
 import { NOTIFICATION_TIMEOUT_MS } from '../../../../../../node/services/queues/consumers/notified-workers.js';
 import { encode } from '../../../../../../protocol/encoding/codec.js';
 import { LIMITS } from '../../../../../../protocol/limits.js';
@@ -45,7 +46,7 @@ describe('idle BullMQ workers', () => {
 });
 
 describe('a BullMQ worker that starts to wait while another one is notified of the only job', () => {
-  function withNotifiedWorker(idleWorkers: number, rulesVersion = RULES_V10): BullMQShard {
+  function withNotifiedWorker(idleWorkers: number, rulesVersion = NEWEST_ENTRY_VERSION): BullMQShard {
     const shard = withIdleWorkers(idleWorkers, rulesVersion);
     shard.add(bullMQJob('a'));
     return shard;
@@ -59,8 +60,8 @@ describe('a BullMQ worker that starts to wait while another one is notified of t
 
   for (const [condition, idleWorkers, rulesVersion, fields] of [
     ['under the rules of release 0.9.0', 2, RULES_V9, {}],
-    ['if no other worker waits', 1, RULES_V10, {}],
-    ['if it has a rate limit', 2, RULES_V10, { limiter: [5, 1000] }],
+    ['if no other worker waits', 1, NEWEST_ENTRY_VERSION, {}],
+    ['if it has a rate limit', 2, NEWEST_ENTRY_VERSION, { limiter: [5, 1000] }],
   ] satisfies [string, number, number, FetchFields][])
     it(`is notified immediately ${condition}`, () => {
       expect(work(withNotifiedWorker(idleWorkers, rulesVersion), { token: '', ...fields })).to.equal(0);
@@ -68,11 +69,11 @@ describe('a BullMQ worker that starts to wait while another one is notified of t
 });
 
 describe('a BullMQ fetch that takes the jobs of several notified workers', () => {
-  for (const [rulesVersion, woken] of [
-    [RULES_V9, 0],
-    [RULES_V10, 1],
+  for (const [title, rulesVersion, woken] of [
+    ['no further worker under rules 9', RULES_V9, 0],
+    ['one further worker', NEWEST_ENTRY_VERSION, 1],
   ] as const)
-    it(`makes the next job wake ${woken} further workers under rules ${rulesVersion}`, () => {
+    it(`makes the next job wake ${title}`, () => {
       const shard = withIdleWorkers(3, rulesVersion);
       shard.add(bullMQJob('a'), bullMQJob('b'));
       shard.fetch(2);
@@ -83,20 +84,20 @@ describe('a BullMQ fetch that takes the jobs of several notified workers', () =>
 
 describe('a BullMQ fetch with `notify`', () => {
   it('leaves one job for each other notified worker', () => {
-    const shard = withIdleWorkers(3, RULES_V10);
+    const shard = withIdleWorkers(3);
     shard.add(...[...'abcd'].map((id) => bullMQJob(id)));
     expect([1, 2, 3].map(() => work(shard, { most: 5, notify: true }))).to.eql([2, 1, 1]);
   });
 
   it('waits if no job is ready, and then ends without the next job', () => {
-    const shard = withIdleWorkers(0, RULES_V10);
+    const shard = withIdleWorkers(0);
     expect(work(shard, { notify: true })).to.equal('PENDING');
     shard.add(bullMQJob('a'));
     expect([waiterCountOf(shard.pass()), shard.list('waiting')]).to.eql([0, ['a']]);
   });
 
   it('counts its jobs against the rate limit', () => {
-    const shard = withIdleWorkers(0, RULES_V10);
+    const shard = withIdleWorkers(0);
     shard.add(bullMQJob('a'), bullMQJob('b'));
     expect([1, 2].map(() => work(shard, { notify: true, limiter: [1, 1000] }))).to.eql([1, 1000]);
   });

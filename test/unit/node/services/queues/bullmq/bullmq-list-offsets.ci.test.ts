@@ -1,6 +1,7 @@
 /** Tests that a listing of BullMQ jobs reaches a large offset without visiting the jobs before it. */
 import { expect } from 'chai';
-import { RULES_V6, RULES_V7 } from '../../../../../../node/engine/rules.js';
+import { RULES_V6 } from '../../../../../../node/engine/rules.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../../../node/raft/entry-batch.js';
 import type { MessageStore } from '../../../../../../node/services/messages/message-store.js';
 import { seekOffset } from '../../../../../../node/services/queues/bullmq/list-offsets.js';
 import { ShardQueueService } from '../../../../../../node/services/queues/queues.js';
@@ -130,12 +131,12 @@ describe('a page of BullMQ jobs at a large offset', () => {
     expect(seekOffset(stub({ messages }), QUEUE, 'waiting', 1000, false)).to.eql([[], 0]);
   });
 
-  it('stores no segments before the switch to RULES_V7, and lists the earlier jobs correctly after it', () => {
+  it('stores no segments under rules 6, and lists the earlier jobs correctly after the rules switch', () => {
     const shard = new BullMQShard({}, RULES_V6);
     add(shard, 600);
     finishAll(shard, 'complete');
     expect(seekOffset(lifecycleOf(shard), QUEUE, 'completed', 600, false)).to.eql([[], 0]);
-    shard.pair.rulesVersion = RULES_V7;
+    shard.pair.rulesVersion = NEWEST_ENTRY_VERSION;
     add(shard, 600);
     finishAll(shard, 'complete');
     expect(checkPages(shard, 'completed', 1200)).to.be.at.most(600);

@@ -1,13 +1,13 @@
 /** Tests the jobs that an application fetches with a token of its own. */
 import { expect } from 'chai';
-import { RULES_V7, RULES_V8 } from '../../../../../../node/engine/rules.js';
+import { RULES_V7 } from '../../../../../../node/engine/rules.js';
 import { bullMQJob, settlement } from '../../../../../support/services/bullmq-jobs.js';
 import { BullMQShard, CLIENT, NOW, OTHER_CLIENT, QUEUE } from '../../../../../support/services/bullmq-shard.js';
 
 const LOCK_MS = 120_000;
 
 /** The session does not confirm the job `manual`. */
-function afterFetch(rulesVersion: number = RULES_V8): BullMQShard {
+function afterFetch(rulesVersion?: number): BullMQShard {
   const shard = new BullMQShard({}, rulesVersion);
   shard.add(bullMQJob('ordinary'), bullMQJob('manual'));
   shard.fetch();
@@ -37,7 +37,7 @@ describe('a manually fetched BullMQ job', () => {
     expect(afterEndOfSession().list('active')).to.eql(['manual']);
   });
 
-  it('ends with its session before the rules of version 8', () => {
+  it('ends with its session under rules 7', () => {
     expect(afterEndOfSession(afterFetch(RULES_V7)).list('active')).to.eql([]);
   });
 

@@ -87,7 +87,7 @@ describe('large BullMQ flows and values', function () {
 
   it('pages jobs, children and events with the largest bodies and results, also after a restart', () => {
     const shard = new BullMQShard();
-    shard.send('queue.keep', [60_000]);
+    shard.send('queue.configure', [[['keep_ms', 60_000]]]);
     shard.add(bullMQJob('parent', { children: 2 }));
     for (const jobId of ['a', 'b']) shard.add(bullMQJob(jobId, childOf(QUEUE, 'parent'), LARGE_TEXT));
     for (const jobId of ['a', 'b']) {

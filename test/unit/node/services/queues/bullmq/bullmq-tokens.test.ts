@@ -44,7 +44,7 @@ describe("a BullMQ processor's token", () => {
     expect([`${HOLDER}:0`, `${HOLDER}:1`].map(stateAfterCompletion)).to.eql(['active', 'completed']);
   });
 
-  it('is rejected before the rules of version 7', () => {
+  it('is rejected under rules 6', () => {
     expect(withActiveJob(RULES_V6).stateAfterCompletion(`${HOLDER}:0`)).to.equal('active');
   });
 });

@@ -1,6 +1,7 @@
 /** Tests that a shard removes expired deduplication IDs without further traffic, so that a purge can erase them. */
 import { expect } from 'chai';
-import { RULES_V9, RULES_V10 } from '../../../../../../node/engine/rules.js';
+import { RULES_V9 } from '../../../../../../node/engine/rules.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../../../node/raft/entry-batch.js';
 import { encode } from '../../../../../../protocol/encoding/codec.js';
 import { ReplicaPair } from '../../../../../differential/replica-pair.js';
 import { ShardDriver } from '../../../../../differential/restore/shard-driver.js';
@@ -8,11 +9,11 @@ import { ShardDriver } from '../../../../../differential/restore/shard-driver.js
 const WINDOW_MS = 300_000;
 
 describe('the deduplication IDs of an idle shard', () => {
-  for (const [rulesVersion, remaining] of [
-    [RULES_V9, 2],
-    [RULES_V10, 0],
+  for (const [title, rulesVersion, remaining] of [
+    ['stay after their window under rules 9', RULES_V9, 2],
+    ['are removed after their window', NEWEST_ENTRY_VERSION, 0],
   ] as const)
-    it(`${remaining === 0 ? 'are removed' : 'stay'} after their window under entry version ${rulesVersion}`, () => {
+    it(title, () => {
       const shard = new ShardDriver(new ReplicaPair('s0', {}));
       shard.pair.rulesVersion = rulesVersion;
       shard.setClock(1_800_000_000_000);

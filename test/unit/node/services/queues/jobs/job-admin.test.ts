@@ -1,11 +1,12 @@
 /** Tests the operations that read and change one job by its ID, and the retention of completed jobs. */
 import { expect } from 'chai';
-import { encodeTickEntry } from '../../../../../../node/engine/log-entries.js';
 import { RULES_V4 } from '../../../../../../node/engine/rules.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../../../node/raft/entry-batch.js';
 import type { QueueLimits } from '../../../../../../node/services/queues/core/limits.js';
 import { createShardMachine } from '../../../../../../node/state-machine/create-machines.js';
 import { decode, encode } from '../../../../../../protocol/encoding/codec.js';
 import { OPERATIONS } from '../../../../../../protocol/schema/operations.js';
+import { createKeyedShard } from '../../../../../support/services/keyed-shard.js';
 import {
   createQueueShard,
   PRODUCER,
@@ -37,12 +38,10 @@ function readJob(replica: TestReplica, id: number) {
   };
 }
 
-function setUpShard(keep_ms = HOUR_MS, limits: Partial<QueueLimits> = {}) {
-  const shard = createQueueShard(limits);
+function setUpShard(keep_ms = HOUR_MS, limits: Partial<QueueLimits> = {}, version = NEWEST_ENTRY_VERSION) {
+  const shard = createQueueShard(limits, version);
   const { ask, replica, run } = shard;
-  const position = { index: ++replica.index, term: 1, time: replica.time, version: RULES_V4 };
-  replica.machine.applyEntry(encodeTickEntry(), position);
-  ask(PRODUCER, 'queue.keep', [keep_ms]);
+  ask(PRODUCER, 'queue.configure', [[['keep_ms', keep_ms]]]);
   const page = (afterId: number, cursor: number, n: number) => {
     const response = replica.query('queue.completed', [afterId, cursor, n], 'jobs');
     const [rows, next] = OPERATIONS['queue.completed'].result.check(response);
@@ -124,7 +123,7 @@ describe('queue.get', () => {
     produce('second');
     expect([get(1), get(2)?.times, get(3)]).to.deep.equal([undefined, [null, null, null], undefined]);
     expect(countRows('queues.times')).to.equal(0);
-    expect(replica.query('queue.completed', [0, 0, 1], 'jobs')).to.equal('INVALID');
+    expect(replica.query('queue.jobs', [['state', 'completed']], 'jobs')).to.equal('INVALID');
   });
 
   it('retains a job that was dequeued without an acknowledgement', () => {
@@ -143,7 +142,7 @@ describe('queue.get', () => {
     complete(0);
     produce(0, { expire_ms: 10 });
     produce(0);
-    ask(PRODUCER, 'queue.keep', [0]);
+    ask(PRODUCER, 'queue.configure', [[['keep_ms', 0]]]);
     replica.advance(10);
     expect(countRows('queues.times')).to.equal(1);
     ask(PRODUCER, 'queue.discard', [3]);
@@ -169,9 +168,58 @@ describe('queue.get', () => {
   });
 });
 
-describe('queue.completed', () => {
+describe('the completed jobs of a queue', () => {
+  function createRetainingShard(keep_ms = HOUR_MS, limits: Partial<QueueLimits> = {}) {
+    const shard = createKeyedShard({ keep_ms }, limits);
+    return { ...shard, firstPage: () => shard.listPage({ state: 'completed', by_finish: true, most: 100 }).jobs ?? [] };
+  }
+
+  it('are listed by completion, newest first', () => {
+    const { produce, consume, ack, list } = createRetainingShard();
+    for (let i = 0; i < 4; i++) produce(i);
+    consume(WORKER_A, 4);
+    for (const id of [2, 4, 1]) ack(WORKER_A, id, 1);
+    expect(list({ state: 'completed', by_finish: true, most: 2 })).to.deep.equal([1, 4, 2]);
+  });
+
+  it('are on the first page even after a long run of other events', () => {
+    const { produce, consume, ask, firstPage, complete } = createRetainingShard();
+    complete();
+    produce(0);
+    consume(WORKER_A);
+    for (let i = 0; i < 2001; i++) ask(WORKER_A, 'queue.progress', [2, 1, null]);
+    expect(firstPage().map(([id]) => id)).to.deep.equal([1]);
+  });
+
+  it('are split into pages that fit a frame if their bodies are large', () => {
+    const { complete, firstPage, list } = createRetainingShard();
+    const ids = Array.from({ length: 20 }, () => complete({}, 'x'.repeat(65_000)));
+    expect(firstPage()).to.have.length(15);
+    expect(list({ state: 'completed', by_finish: true, most: 100 })).to.deep.equal(ids.reverse());
+  });
+
+  it('are deleted with their bodies after keep_ms', () => {
+    const { complete, replica, stateOf, firstPage, tables } = createRetainingShard(100);
+    const body = 'x'.repeat(600);
+    const isStored = () => [...tables.rows()].some(([, value]) => value.includes(body));
+    complete({}, body);
+    expect(isStored()).to.equal(true);
+    replica.advance(100);
+    expect([stateOf(1), firstPage(), isStored()]).to.deep.equal([undefined, [], false]);
+  });
+
+  it('keep bodies of any size', () => {
+    const { complete, get } = setUpShard(HOUR_MS, { completed_bodies_bytes_max: 2500 });
+    const bodies = [10, 1000, 1000, 1000, 70_000].map((length) => 'x'.repeat(length));
+    expect(bodies.map(complete).map((id) => get(id)?.body)).to.deep.equal(bodies);
+  });
+});
+
+describe('queue.completed under the rules of release 0.3.0', () => {
+  const setUpOldShard = (keep_ms = HOUR_MS, limits: Partial<QueueLimits> = {}) => setUpShard(keep_ms, limits, RULES_V4);
+
   it('lists jobs by completion, newest first, and continues after a given job', () => {
-    const { produce, consume, ack, page } = setUpShard();
+    const { produce, consume, ack, page } = setUpOldShard();
     for (let i = 0; i < 4; i++) produce(i);
     consume(WORKER_A, 4);
     for (const id of [2, 4, 1]) ack(WORKER_A, id, 1);
@@ -179,7 +227,7 @@ describe('queue.completed', () => {
   });
 
   it('returns a cursor instead of scanning a long run of other events', () => {
-    const { produce, consume, ask, page, complete } = setUpShard();
+    const { produce, consume, ask, page, complete } = setUpOldShard();
     complete(0);
     produce(0);
     consume(WORKER_A);
@@ -189,7 +237,7 @@ describe('queue.completed', () => {
   });
 
   it('splits jobs with large bodies into pages that fit a frame, and lists each job once', () => {
-    const { complete, page } = setUpShard();
+    const { complete, page } = setUpOldShard();
     const ids = Array.from({ length: 20 }, () => complete('x'.repeat(65_000)));
     const first = page(0, 0, 100);
     expect(first.ids).to.have.length(15);
@@ -197,7 +245,7 @@ describe('queue.completed', () => {
   });
 
   it('forgets a job and its body after keep_ms', () => {
-    const { complete, replica, get, page, countRows } = setUpShard(100);
+    const { complete, replica, get, page, countRows } = setUpOldShard(100);
     complete('x'.repeat(600));
     expect(countRows('queues.completed.bodies')).to.equal(1);
     replica.advance(100);
@@ -206,7 +254,7 @@ describe('queue.completed', () => {
   });
 
   it('drops the oldest large bodies at their limit, but keeps small bodies and all results', () => {
-    const { complete, get } = setUpShard(HOUR_MS, { completed_bodies_bytes_max: 2500 });
+    const { complete, get } = setUpOldShard(HOUR_MS, { completed_bodies_bytes_max: 2500 });
     const jobs = [10, 1000, 1000, 1000, 70_000].map((length) => complete('x'.repeat(length))).map(get);
     expect(jobs.map((job) => job?.body !== null)).to.deep.equal([true, false, true, true, false]);
     expect(jobs.map((job) => job?.result)).to.deep.equal([1, 2, 3, 4, 5]);

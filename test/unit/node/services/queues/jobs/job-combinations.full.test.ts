@@ -1,6 +1,6 @@
 /** Tests all job features together, with seeded random options and operations. */
 import { expect } from 'chai';
-import { RULES_V4, RULES_V7 } from '../../../../../../node/engine/rules.js';
+import { RULES_V4 } from '../../../../../../node/engine/rules.js';
 import { JOB_OPTIONS } from '../../../../../../protocol/schema/services/queues/job-options.js';
 import { runJobScenario } from '../../../../../support/services/job-scenario.js';
 
@@ -12,7 +12,7 @@ describe('jobs with random combinations of all options', function () {
   it('never run after their expiry, never block forever, end exactly once and leave no rows', () => {
     const covered = new Set<string>();
     for (const seed of SEEDS) {
-      const { violations, coverage } = runJobScenario(seed, RULES_V7);
+      const { violations, coverage } = runJobScenario(seed);
       expect(violations, `seed ${seed}`).to.deep.equal([]);
       for (const name of coverage) covered.add(name);
     }
@@ -24,8 +24,7 @@ describe('jobs with random combinations of all options', function () {
   });
 
   it('keep their guarantees in 20 more seeds', () => {
-    for (let seed = 16; seed <= 35; seed++)
-      expect(runJobScenario(seed, RULES_V7).violations, `seed ${seed}`).to.deep.equal([]);
+    for (let seed = 16; seed <= 35; seed++) expect(runJobScenario(seed).violations, `seed ${seed}`).to.deep.equal([]);
   });
 
   it('break these guarantees under the rules of 0.3.0', () => {

@@ -3,8 +3,8 @@
  * to version 4 of the state machine rules.
  */
 import { expect } from 'chai';
-import { encodeTickEntry } from '../../../../../../node/engine/log-entries.js';
-import { RULES_V4 } from '../../../../../../node/engine/rules.js';
+import { RULES_V3, RULES_V4 } from '../../../../../../node/engine/rules.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../../../node/raft/entry-batch.js';
 import { ShardQueueService } from '../../../../../../node/services/queues/queues.js';
 import { createShardMachine } from '../../../../../../node/state-machine/create-machines.js';
 import type { ApplyResult } from '../../../../../../node/state-machine/group-machine.js';
@@ -17,19 +17,11 @@ import { patch } from '../../../../../support/stub.js';
 const LISTENER_SESSION = 100;
 type QueueShard = ReturnType<typeof createQueueShard>;
 
-function shardWithRetention(limits = {}): QueueShard {
-  const jobs = createQueueShard(limits);
-  jobs.ask(PRODUCER, 'queue.keep', [3_600_000]);
+function shardWithRetention(version = NEWEST_ENTRY_VERSION): QueueShard {
+  const jobs = createQueueShard({}, version);
+  if (version < RULES_V4) jobs.ask(PRODUCER, 'queue.keep', [3_600_000]);
+  else jobs.ask(PRODUCER, 'queue.configure', [[['keep_ms', 3_600_000]]]);
   return jobs;
-}
-
-function switchToRulesV4({ replica }: QueueShard): void {
-  replica.machine.applyEntry(encodeTickEntry(), {
-    index: ++replica.index,
-    term: 1,
-    time: replica.time,
-    version: RULES_V4,
-  });
 }
 
 /** Completes `count` jobs, without results, in one log entry. */
@@ -71,25 +63,13 @@ function responsesPerEntry(replica: TestReplica, first: ApplyResult): number[] {
 }
 
 function restoreReplica({ tables, replica }: QueueShard): TestReplica {
-  const copy = new TestReplica(createShardMachine('s0'));
+  const copy = new TestReplica(createShardMachine('s0'), replica.version);
   loadRows(rowsOf(tables), copy.machine);
   copy.machine.onRestored(replica.time);
   return patch(copy, { time: replica.time, index: replica.index });
 }
 
 describe('job event limits', () => {
-  it('returns more than 1,000 events per response only before the v4 rules, and only if the response can be encoded', () => {
-    const jobs = shardWithRetention();
-    for (let i = 0; i < 14; i++) completeJobs(jobs, 1000);
-    expect(pollEvents(jobs, 0, 13_106)).to.deep.equal([13_106, 0, 13_106]);
-    expect(pollEvents(jobs, 894, 2 ** 32 - 1)).to.deep.equal([14_000, 0, 13_106]);
-    expect(pollEvents(jobs, 0, 13_107)).to.deep.equal([1000, 0, 1000]);
-    expect(pollEvents(jobs, 0, 2 ** 32 - 1)).to.deep.equal([1000, 0, 1000]);
-    switchToRulesV4(jobs);
-    expect(pollEvents(jobs, 5, 13_106)).to.deep.equal([1005, 0, 1000]);
-    expect(pollEvents(jobs, 5, 0)).to.deep.equal([5, 0, 0]);
-  });
-
   it('omits an undecodable progress value from the queue status', () => {
     const { produce, consume, ask, replica } = shardWithRetention();
     const values = [encode(40), Buffer.from([0xc1]), Buffer.from([0xd4, 0, 0]), Buffer.alloc(0)];
@@ -98,16 +78,29 @@ describe('job event limits', () => {
     for (const [i, value] of values.entries()) ask(WORKER_A, 'queue.progress', [i + 1, 1, value]);
     expect(replica.machine.service(ShardQueueService)?.recentQueues()[0]?.progress).to.deep.equal([40]);
   });
+});
 
-  it('responds to all listeners in one log entry before the switch to v4 rules', () => {
-    const jobs = shardWithRetention();
+describe('the limits of `queue.listen` in logs of releases 0.2.0 and 0.3.0', () => {
+  it('returns more than 1,000 events per response only before rules 4, and only if the response can be encoded', () => {
+    const jobs = shardWithRetention(RULES_V3);
+    for (let i = 0; i < 14; i++) completeJobs(jobs, 1000);
+    expect(pollEvents(jobs, 0, 13_106)).to.deep.equal([13_106, 0, 13_106]);
+    expect(pollEvents(jobs, 894, 2 ** 32 - 1)).to.deep.equal([14_000, 0, 13_106]);
+    expect(pollEvents(jobs, 0, 13_107)).to.deep.equal([1000, 0, 1000]);
+    expect(pollEvents(jobs, 0, 2 ** 32 - 1)).to.deep.equal([1000, 0, 1000]);
+    jobs.switchRules(RULES_V4);
+    expect(pollEvents(jobs, 5, 13_106)).to.deep.equal([1005, 0, 1000]);
+    expect(pollEvents(jobs, 5, 0)).to.deep.equal([5, 0, 0]);
+  });
+
+  it('responds to all listeners in one log entry before the switch to rules 4', () => {
+    const jobs = shardWithRetention(RULES_V3);
     addListeners(jobs, 1100);
     expect(responsesPerEntry(jobs.replica, finishWithResult(jobs, 60_000))).to.deep.equal([1100]);
   });
 
   it('spreads large responses to many listeners over several log entries, also on a restored replica', () => {
-    const jobs = shardWithRetention();
-    switchToRulesV4(jobs);
+    const jobs = shardWithRetention(RULES_V4);
     addListeners(jobs, 40);
     const first = finishWithResult(jobs, 60_000);
     const copy = restoreReplica(jobs);
@@ -117,8 +110,7 @@ describe('job event limits', () => {
   });
 
   it('spreads the timeouts of many listeners over several log entries', () => {
-    const jobs = shardWithRetention();
-    switchToRulesV4(jobs);
+    const jobs = shardWithRetention(RULES_V4);
     addListeners(jobs, 1100);
     const first = jobs.replica.advance(5000);
     expect(responseOf(first.settled[0]?.outcome)).to.deep.equal([0, 0, []]);
@@ -126,8 +118,7 @@ describe('job event limits', () => {
   });
 
   it('schedules no further log entry once the last listener with unread events has cancelled', () => {
-    const jobs = shardWithRetention();
-    switchToRulesV4(jobs);
+    const jobs = shardWithRetention(RULES_V4);
     addListeners(jobs, 37);
     finishWithResult(jobs, 60_000);
     expect(jobs.replica.run(LISTENER_SESSION + 36, 1, 'lane.void', []).settled).to.have.length(18);

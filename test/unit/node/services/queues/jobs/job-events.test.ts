@@ -4,7 +4,14 @@ import { Tables } from '../../../../../../node/engine/tables/tables.js';
 import { ShardQueueService } from '../../../../../../node/services/queues/queues.js';
 import { createShardMachine } from '../../../../../../node/state-machine/create-machines.js';
 import { decode, encode } from '../../../../../../protocol/encoding/codec.js';
-import { createQueueShard, PRODUCER, WORKER_A, WORKER_B } from '../../../../../support/services/queue-shard-fixture.js';
+import { toPairs } from '../../../../../../protocol/schema/primitives/named-values.js';
+import {
+  createQueueShard,
+  PRODUCER,
+  readEvents,
+  WORKER_A,
+  WORKER_B,
+} from '../../../../../support/services/queue-shard-fixture.js';
 import { loadRows, rowsOf } from '../../../../../support/services/strict-tables.js';
 import { responseOf, TestReplica } from '../../../../../support/services/test-replica.js';
 import { patch } from '../../../../../support/stub.js';
@@ -15,13 +22,9 @@ const LISTENER_SESSION = 14;
 describe('job events and results', () => {
   function shardWithRetention(limits = {}) {
     const jobs = createQueueShard(limits);
-    jobs.ask(PRODUCER, 'queue.keep', [HOUR_MS]);
-    const listenedEvents = (after: number, limit = 10) => {
-      const [last, missed, received] = jobs.ask(LISTENER_SESSION, 'queue.listen', [after, limit, 0]) as [
-        number,
-        number,
-        unknown[][],
-      ];
+    jobs.ask(PRODUCER, 'queue.configure', [[['keep_ms', HOUR_MS]]]);
+    const listenedEvents = (after: number) => {
+      const [last, missed, received] = readEvents(jobs.replica, after);
       return {
         last,
         missed,
@@ -50,27 +53,27 @@ describe('job events and results', () => {
         [3, 'dead', 'no picture'],
       ],
     });
-    expect(listenedEvents(2, 1)).to.deep.equal({ last: 3, missed: 0, received: [[2, 'failed', 'no file']] });
+    expect(listenedEvents(3)).to.deep.equal({ last: 4, missed: 0, received: [[3, 'dead', 'no picture']] });
     expect([ack(WORKER_A, 2, 1), nack(WORKER_A, 3, 1)]).to.have.length(2);
   });
 
   it('retains events only if the queue has a retention period, and only for that period', () => {
     const { produce, consume, ask, ack, replica, stop, listenedEvents } = shardWithRetention();
     ask(PRODUCER, 'queue.enqueue', [encode(1)], 'other');
-    expect(ask(LISTENER_SESSION, 'queue.listen', [0, 1, 0], 'other')).to.equal('INVALID');
+    expect(replica.query('queue.follow', [['after', 0]], 'other')).to.equal('INVALID');
     produce('a');
     consume(WORKER_A);
     ack(WORKER_A, 1, 1);
-    expect(replica.query('queue.recall', [1], 'jobs')).to.deep.equal(['completed', 0, null]);
+    expect(replica.query('queue.report', [1], 'jobs')).to.deep.equal([true, ['completed', 0, null]]);
     stop(HOUR_MS);
-    expect(replica.query('queue.recall', [1], 'jobs')).to.equal(null);
+    expect(replica.query('queue.report', [1], 'jobs')).to.deep.equal([true, null]);
     expect(listenedEvents(0), 'a late listener learns that it missed one event').to.deep.equal({
       last: 1,
       missed: 1,
       received: [],
     });
-    ask(PRODUCER, 'queue.keep', [0]);
-    expect(ask(LISTENER_SESSION, 'queue.listen', [0, 1, 0])).to.equal('INVALID');
+    ask(PRODUCER, 'queue.configure', [[['keep_ms', 0]]]);
+    expect(replica.query('queue.follow', [['after', 1]], 'jobs')).to.equal('INVALID');
   });
 
   it('includes the numeric progress of in-flight jobs in the queue status', () => {
@@ -91,7 +94,7 @@ describe('job events and results', () => {
     expect(statusProgress()).to.deep.equal([20]);
   });
 
-  it('restores events and waiting listeners after a restart', () => {
+  it('restores events and waiting listeners of release 0.2.0 after a restart', () => {
     const { produce, consume, ask, replica, tables } = shardWithRetention();
     for (const value of ['a', 'b']) produce(value);
     consume(WORKER_A, 2);
@@ -102,7 +105,7 @@ describe('job events and results', () => {
     loadRows(rowsOf(tables), copies);
     copy.machine.onRestored(replica.time);
     patch(copy, { time: replica.time, index: replica.index });
-    expect(copy.query('queue.recall', [1], 'jobs')).to.deep.equal(replica.query('queue.recall', [1], 'jobs'));
+    expect(copy.query('queue.report', [1], 'jobs')).to.deep.equal(replica.query('queue.report', [1], 'jobs'));
     expect([copy.machine.deadline(), copy.machine.fingerprint()]).to.deep.equal([
       replica.machine.deadline(),
       replica.machine.fingerprint(),
@@ -134,32 +137,36 @@ describe('job events and results', () => {
         jobs.consume(WORKER_A);
         jobs.ask(WORKER_A, 'queue.finish', [id, 1, null]);
       }
-      return { ...jobs, readAfter: (after: number | null) => jobs.replica.query('queue.events', [after], 'jobs') };
+      return {
+        ...jobs,
+        readAfter: (after?: number) => readEvents(jobs.replica, after),
+        errorAfter: (after?: number) => jobs.replica.query('queue.follow', toPairs({ after }), 'jobs'),
+      };
     }
 
     it('start at the current event number without a cursor, and otherwise follow the cursor', () => {
       const { readAfter } = completeJobs(2);
-      expect(readAfter(null)).to.deep.equal([2, 0, []]);
+      expect(readAfter()).to.deep.equal([2, 0, []]);
       expect(readAfter(1)).to.deep.equal([2, 0, [[2, 'completed', 0, null]]]);
       expect(readAfter(2)).to.deep.equal([2, 0, []]);
     });
 
     it('reject a cursor that is ahead of the queue instead of lowering it', () => {
-      expect(completeJobs(2).readAfter(3)).to.equal('INVALID');
+      expect(completeJobs(2).errorAfter(3)).to.equal('INVALID');
     });
 
     it('are delivered or reported as missed before the end of retention is reported', () => {
-      const { readAfter, ask, produce } = completeJobs(2);
-      ask(PRODUCER, 'queue.keep', [0]);
+      const { readAfter, errorAfter, ask, produce } = completeJobs(2);
+      ask(PRODUCER, 'queue.configure', [[['keep_ms', 0]]]);
       expect(readAfter(1)).to.deep.equal([2, 0, [[2, 'completed', 0, null]]]);
       produce(3);
       expect(readAfter(1)).to.deep.equal([2, 1, []]);
-      expect([readAfter(2), readAfter(null)]).to.deep.equal(['INVALID', 'INVALID']);
+      expect([errorAfter(2), errorAfter()]).to.deep.equal(['INVALID', 'INVALID']);
     });
 
     it('report the end of a job in a queue without retention only to a caller that was waiting', () => {
       const { replica, ask } = completeJobs(1);
-      ask(PRODUCER, 'queue.keep', [0]);
+      ask(PRODUCER, 'queue.configure', [[['keep_ms', 0]]]);
       const read = (id: number, isWaiting: boolean) => replica.query('queue.result', [id, isWaiting], 'jobs');
       expect(read(1, true)).to.deep.equal([true, ['completed', 0, null]]);
       expect([read(1, false), read(2, true)]).to.deep.equal(['INVALID', 'INVALID']);

@@ -35,7 +35,7 @@ describe('job headers', () => {
     const retried = work();
     ask(WORKER_A, 'queue.reject', [1, 2, '']);
     expect(lifecycle.features.describe('jobs', 1)).to.deep.include(['headers', TENANT]);
-    ask(PRODUCER, 'queue.redrive', [0]);
+    ask(PRODUCER, 'queue.redrive_page', [0, null]);
     expect(headersOf([...first, ...retried, ...work()])).to.deep.equal(Array(3).fill({ tenant: 'acme' }));
     ack(WORKER_A, 1, 3);
     expect(lifecycle.jobTables.bytes).to.equal(0);

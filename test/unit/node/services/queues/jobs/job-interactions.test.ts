@@ -1,6 +1,7 @@
 /** Tests the cases in which two job features meet, under the rules of 0.4.0. */
 import { expect } from 'chai';
 import { RULES_V4, RULES_V5 } from '../../../../../../node/engine/rules.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../../../node/raft/entry-batch.js';
 import type { QueueLimits } from '../../../../../../node/services/queues/core/limits.js';
 import { decode, encode } from '../../../../../../protocol/encoding/codec.js';
 import type { ResultOf } from '../../../../../../protocol/schema/operations.js';
@@ -10,6 +11,7 @@ import type { AddressedJob } from '../../../../../../protocol/schema/services/qu
 import {
   createQueueShard,
   PRODUCER,
+  readEvents,
   servedWaiters,
   WORKER_A,
   WORKER_B,
@@ -22,9 +24,8 @@ const job = (body: string, options: JobOptionValues = {}): AddressedJob => [
 ];
 const child = (body: string, onDead: DeadChildPolicy = 'fail', parent = 0) => job(body, { parent: [parent, onDead] });
 
-function createShard(limits: Partial<QueueLimits> = {}, rules = RULES_V5) {
-  const shard = createQueueShard(limits);
-  shard.switchRules(rules);
+function createShard(limits: Partial<QueueLimits> = {}, rules = NEWEST_ENTRY_VERSION) {
+  const shard = createQueueShard(limits, rules);
   const { ask, replica } = shard;
   const peek = () => replica.query('queue.peek', ['', 9, 0, 1000], 'jobs') as ResultOf<'queue.peek'>;
   const rowOf = (body: string) => peek().find(([, , stored]) => decode(stored) === body);
@@ -60,15 +61,19 @@ describe('a job that expires', () => {
       expect(shard.list()).to.deep.equal([]);
     });
 
-  it('is not delivered if more jobs expire than one log entry removes', () => {
-    const shard = createShard();
-    for (let i = 0; i < 3; i++) shard.add(...Array<AddressedJob>(1000).fill(job('stale', { expire_ms: 100 })));
-    shard.add(job('fresh'));
-    shard.replica.time += 200;
-    expect(shard.wait()).to.equal('PENDING');
-    const served = [1, 2, 3].flatMap(() => servedWaiters(shard.replica.advance(0)));
-    expect(served).to.deep.equal([[WORKER_B, [[3001, 'fresh', 1, 0]]]]);
-  });
+  for (const [title, rules, entries_max] of [
+    ['is not delivered if more jobs expire than one log entry removes', NEWEST_ENTRY_VERSION, 50],
+    ['is not delivered if more jobs expire than one log entry removes under rules 5', RULES_V5, 3],
+  ] as const)
+    it(title, () => {
+      const shard = createShard({}, rules);
+      for (let i = 0; i < 3; i++) shard.add(...Array<AddressedJob>(1000).fill(job('stale', { expire_ms: 100 })));
+      shard.add(job('fresh'));
+      shard.replica.time += 200;
+      expect(shard.wait()).to.equal('PENDING');
+      const served = Array.from({ length: entries_max }, () => servedWaiters(shard.replica.advance(0))).flat();
+      expect(served).to.deep.equal([[WORKER_B, [[3001, 'fresh', 1, 0]]]]);
+    });
 
   it('still expires after its worker has returned it unstarted, but not after a release by its handler', () => {
     const shard = createShard();
@@ -146,7 +151,7 @@ describe('a redriven parent', () => {
     const shard = createShard({}, RULES_V4);
     shard.add(job('root'), child('a'));
     shard.kill();
-    shard.switchRules(RULES_V5);
+    shard.switchRules();
     expect(shard.retry('root')).to.equal('blocked');
   });
 });
@@ -188,7 +193,7 @@ describe('the newest value of a unique job', () => {
     shard.add(job('new', REPLACE));
     shard.nack(WORKER_A, ...receipt, 5000);
     expect(shard.list()).to.deep.equal(['new ready']);
-    const [, , events] = shard.replica.query('queue.events', [0], 'jobs') as ResultOf<'queue.events'>;
+    const [, , events] = readEvents(shard.replica, 0);
     expect(events.map(([id, event]) => `${id} ${event}`)).to.deep.equal(['1 failed', '1 replaced']);
   });
 
@@ -290,7 +295,7 @@ describe('the limit on queues that retain job events', () => {
     expect(shard.tableNames()).to.not.include('queues.times');
     retain('other', 0);
     retain('jobs', 1000);
-    expect(shard.replica.query('queue.events', [null], 'jobs')).to.deep.equal([1, 0, []]);
+    expect(readEvents(shard.replica)).to.deep.equal([1, 0, []]);
   });
 });
 
@@ -317,6 +322,6 @@ describe('the key of a job that was cancelled in flight', () => {
 
 describe('the state of a Raft group under the rules of 0.4.0', () => {
   it('has a row format version that 0.3.0 refuses', () => {
-    expect([createShard({}, RULES_V4).tables.version, createShard().tables.version]).to.deep.equal([5, 6]);
+    expect([createShard({}, RULES_V4).tables.version, createShard({}, RULES_V5).tables.version]).to.deep.equal([5, 6]);
   });
 });

@@ -3,8 +3,8 @@
  * counts.
  */
 import { expect } from 'chai';
-import { encodeTickEntry } from '../../../../../../node/engine/log-entries.js';
-import { RULES_V4 } from '../../../../../../node/engine/rules.js';
+import { RULES_V3, RULES_V4, RULES_V5 } from '../../../../../../node/engine/rules.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../../../node/raft/entry-batch.js';
 import { QUEUE_LIMITS, type QueueLimits } from '../../../../../../node/services/queues/core/limits.js';
 import { createShardMachine } from '../../../../../../node/state-machine/create-machines.js';
 import { encode } from '../../../../../../protocol/encoding/codec.js';
@@ -14,6 +14,7 @@ import { MESSAGE_STATES } from '../../../../../../protocol/schema/services/queue
 import {
   createQueueShard,
   PRODUCER,
+  readEvents,
   servedWaiters,
   WORKER_A,
   WORKER_B,
@@ -25,23 +26,23 @@ import { patch } from '../../../../../support/stub.js';
 const LISTENER_SESSION = 100;
 const HOUR_MS = 3_600_000;
 
-function setUpShard(limits: Partial<QueueLimits> = {}, isSwitched = true) {
-  const jobs = createQueueShard(limits);
+function setUpShard(limits: Partial<QueueLimits> = {}, version = NEWEST_ENTRY_VERSION) {
+  const jobs = createQueueShard(limits, version);
   const { ask, replica } = jobs;
-  const switchToRulesV4 = () =>
-    replica.machine.applyEntry(encodeTickEntry(), {
-      index: ++replica.index,
-      term: 1,
-      time: replica.time,
-      version: RULES_V4,
-    });
-  if (isSwitched) switchToRulesV4();
-  ask(PRODUCER, 'queue.keep', [HOUR_MS]);
-  const page = (name = 'jobs') => replica.query('queue.events', [0], name) as ResultOf<'queue.events'>;
+  // A log of release 0.2.0 has the operations that are now retired.
+  const isOld = version < RULES_V4;
+  const retain = (name = 'jobs') =>
+    isOld
+      ? ask(PRODUCER, 'queue.keep', [HOUR_MS], name)
+      : ask(PRODUCER, 'queue.configure', [[['keep_ms', HOUR_MS]]], name);
+  retain();
+  const page = (name = 'jobs') => readEvents(replica, 0, name);
   return {
     ...jobs,
-    switchRules: switchToRulesV4,
     page,
+    remove: (id: number) => ask(PRODUCER, isOld ? 'queue.remove' : 'queue.discard', [id]),
+    redrive: () => (isOld ? ask(PRODUCER, 'queue.redrive', [0]) : ask(PRODUCER, 'queue.redrive_page', [0, null])),
+    purgeReady: () => (isOld ? ask(PRODUCER, 'queue.purge', ['ready']) : jobs.purge('ready')),
     events: () => page()[2].map(([id, kind]) => `${id} ${kind}`),
     lastEventOf: (id: number) => (replica.query('queue.report', [id], 'jobs') as ResultOf<'queue.report'>)[1]?.[0],
     produceToGroup: (group: string, count: number, priority = 4) =>
@@ -50,7 +51,7 @@ function setUpShard(limits: Partial<QueueLimits> = {}, isSwitched = true) {
       (replica.query('queue.peek', [state, 9, 0, 1000], 'jobs') as number[][]).map(([id]) => id),
     /** Completes `count` jobs, each with a result of `bytes` bytes, in a queue that retains events. */
     complete(name: string, count: number, bytes = 0) {
-      ask(PRODUCER, 'queue.keep', [HOUR_MS], name);
+      retain(name);
       for (let i = 0; i < count; i++) {
         const id = ask(PRODUCER, 'queue.enqueue', [encode(0)], name) as number;
         ask(WORKER_A, 'queue.consume', [1, 0, 0, false], name);
@@ -95,8 +96,8 @@ describe('full job event store', () => {
     expect(page('a')[2]).to.have.length(1);
   });
 
-  it('evicts from the queue that records the new event if the shard has not switched to the v4 rules', () => {
-    const { complete, page } = setUpShard({ job_events_max: 5 }, false);
+  it('evicts from the queue that records the new event under rules 3', () => {
+    const { complete, page } = setUpShard({ job_events_max: 5 }, RULES_V3);
     complete('busy', 5);
     complete('quiet', 1);
     expect(page('quiet')[2]).to.have.length(0);
@@ -104,28 +105,21 @@ describe('full job event store', () => {
 });
 
 describe('job lifecycle events', () => {
-  function endJobsInEveryWay({
-    ask,
-    produce,
-    consume,
-    confirm,
-    nack,
-    end,
-    replica,
-  }: ReturnType<typeof setUpShard>): void {
+  function endJobsInEveryWay(jobs: ReturnType<typeof setUpShard>): void {
+    const { ask, produce, consume, confirm, nack, end, replica } = jobs;
     for (let i = 0; i < 6; i++) produce(i);
-    ask(PRODUCER, 'queue.remove', [1]);
+    jobs.remove(1);
     ask(WORKER_A, 'queue.dequeue', [0]);
     ask(WORKER_A, 'queue.take', [0]);
     confirm(WORKER_A);
     consume(WORKER_A);
     ask(WORKER_A, 'queue.reject', [4, 1, 'bad']);
-    ask(PRODUCER, 'queue.redrive', [0]);
+    jobs.redrive();
     consume(WORKER_A);
     nack(WORKER_A, 4, 2, null, true);
     consume(WORKER_B, 2);
     end(WORKER_B);
-    ask(PRODUCER, 'queue.purge', ['ready']);
+    jobs.purgeReady();
     produce(0, { expire_ms: 5 });
     replica.advance(5);
   }
@@ -139,8 +133,8 @@ describe('job lifecycle events', () => {
     ]);
   });
 
-  it('records only the event kinds of release 0.2.0 before the switch to v4 rules', () => {
-    const jobs = setUpShard({}, false);
+  it('records only the event kinds of release 0.2.0 before the switch to rules 4', () => {
+    const jobs = setUpShard({}, RULES_V3);
     endJobsInEveryWay(jobs);
     expect(jobs.events()).to.deep.equal(['4 dead']);
   });
@@ -153,8 +147,22 @@ describe('job lifecycle events', () => {
     for (const id of [1, 4, 6, 7]) expect(jobs.replica.query('queue.recall', [id], 'jobs')).to.equal(null);
   });
 
-  it('records a large purge as one event per 1,024 IDs, listing only the purged jobs', () => {
-    const { ask, page, lastEventOf, restore } = setUpShard();
+  it('records a large purge as one event per command and 1,024 IDs, listing only the purged jobs', () => {
+    const { ask, purge, page, lastEventOf, restore } = setUpShard();
+    const messages = Array.from({ length: 1000 }, (_, i) => [encode(0), i % 2 === 0 ? 0 : HOUR_MS, 4, '', 0] as const);
+    for (let i = 0; i < 3; i++) ask(PRODUCER, 'queue.produce', [messages, 0]);
+    const commands = purge('delayed').length;
+    const [, , events] = page();
+    expect(events).to.have.length.within(commands, commands + 2);
+    const ids = events.flatMap(([id, , , bitmap]) => (bitmap ? [...decodeIdBitmap(id, bitmap as Buffer)] : [id]));
+    ids.sort((a, b) => a - b);
+    expect(ids).to.deep.equal(Array.from({ length: 1500 }, (_, i) => 2 * i + 2));
+    expect([1, 1024, 2999, 3000].map(lastEventOf)).to.deep.equal([undefined, 'purged', undefined, 'purged']);
+    expect(restore().query('queue.report', [2048], 'jobs')).to.deep.equal([true, ['purged', 0, null]]);
+  });
+
+  it('records a large purge as one event per 1,024 IDs, listing only the purged jobs, under rules 5', () => {
+    const { ask, page, lastEventOf, restore } = setUpShard({}, RULES_V5);
     const messages = Array.from({ length: 1000 }, (_, i) => [encode(0), i % 2 === 0 ? 0 : HOUR_MS, 4, '', 0] as const);
     for (let i = 0; i < 3; i++) ask(PRODUCER, 'queue.produce', [messages, 0]);
     expect(ask(PRODUCER, 'queue.clear', ['delayed', 0])).to.deep.equal([1500, 0]);
@@ -173,40 +181,40 @@ describe('job lifecycle events', () => {
       consume(WORKER_A, 2);
       for (const id of [1, 2]) ask(WORKER_A, 'queue.reject', [id, delivery, '']);
       expect(lastEventOf(2)).to.equal('dead');
-      ask(PRODUCER, 'queue.redrive', [0]);
+      ask(PRODUCER, 'queue.redrive_page', [0, null]);
       expect(lastEventOf(2)).to.equal('redriven');
     }
-    ask(PRODUCER, 'queue.purge', ['']);
+    ask(PRODUCER, 'queue.clear', ['', 0]);
     expect(lastEventOf(2)).to.equal('purged');
     replica.advance(HOUR_MS);
     expect(replica.query('queue.report', [2], 'jobs')).to.deep.equal([true, null]);
   });
 
-  it('omits the dead-letter event of a job that was redriven before the switch to v4 rules', () => {
-    const { ask, produce, consume, lastEventOf, switchRules: switchToRulesV4 } = setUpShard({}, false);
+  it('omits the dead-letter event of a job that was redriven before the switch to rules 4', () => {
+    const { ask, produce, consume, lastEventOf, redrive, switchRules } = setUpShard({}, RULES_V3);
     produce(0);
     consume(WORKER_A);
     ask(WORKER_A, 'queue.reject', [1, 1, '']);
-    ask(PRODUCER, 'queue.redrive', [0]);
-    switchToRulesV4();
+    redrive();
+    switchRules();
     expect(lastEventOf(1)).to.equal(undefined);
   });
 
-  it("responds to a waiting listener when the queue's retention is disabled", () => {
+  it("responds to a waiting listener of release 0.2.0 when the queue's retention is disabled", () => {
     const { ask, run } = setUpShard();
     expect(ask(LISTENER_SESSION, 'queue.listen', [0, 10, HOUR_MS])).to.equal('PENDING');
-    expect(run(PRODUCER, 'queue.keep', [0]).settled.map(({ outcome }) => responseOf(outcome))).to.deep.equal([
-      [1, 0, []],
-    ]);
+    expect(
+      run(PRODUCER, 'queue.configure', [[['keep_ms', 0]]]).settled.map(({ outcome }) => responseOf(outcome)),
+    ).to.deep.equal([[1, 0, []]]);
   });
 });
 
 describe('message group of a job that is removed while in flight', () => {
-  function setUpRemovedJob(limits = {}, isSwitched = true) {
-    const jobs = setUpShard(limits, isSwitched);
+  function setUpRemovedJob(limits = {}, version = NEWEST_ENTRY_VERSION) {
+    const jobs = setUpShard(limits, version);
     jobs.produceToGroup('g', 2);
     jobs.consume(WORKER_A, 1, 60_000);
-    jobs.ask(PRODUCER, 'queue.remove', [1]);
+    jobs.remove(1);
     return jobs;
   }
   type Jobs = ReturnType<typeof setUpRemovedJob>;
@@ -252,9 +260,12 @@ describe('message group of a job that is removed while in flight', () => {
     expect(copy.query('queue.size', [], 'jobs')).to.equal(1);
   });
 
-  it('unblocks immediately if the shard is at its limit of held message groups, or still applies pre-v4 rules', () => {
-    for (const { states } of [setUpRemovedJob({ group_holds_max: 0 }), setUpRemovedJob({}, false)])
-      expect(states()).to.deep.equal([1, 0, 0, 0]);
+  it('unblocks immediately if the shard is at its limit of held message groups', () => {
+    expect(setUpRemovedJob({ group_holds_max: 0 }).states()).to.deep.equal([1, 0, 0, 0]);
+  });
+
+  it('unblocks immediately under rules 3', () => {
+    expect(setUpRemovedJob({}, RULES_V3).states()).to.deep.equal([1, 0, 0, 0]);
   });
 });
 
@@ -262,8 +273,8 @@ describe('deduplication ID of a job', () => {
   type Jobs = ReturnType<typeof setUpShard>;
   const deadLetter = ({ consume, ask }: Jobs) => [consume(WORKER_A), ask(WORKER_A, 'queue.reject', [1, 1, ''])];
   const cases: [label: string, isFree: boolean, act: (jobs: Jobs) => unknown][] = [
-    ['removed', true, ({ ask }) => ask(PRODUCER, 'queue.remove', [1])],
-    ['purged', true, ({ ask }) => ask(PRODUCER, 'queue.purge', [''])],
+    ['removed', true, ({ remove }) => remove(1)],
+    ['purged', true, ({ ask }) => ask(PRODUCER, 'queue.clear', ['', 0])],
     ['expired', true, ({ replica }) => replica.advance(100)],
     ['dead and purged', true, (jobs) => [deadLetter(jobs), jobs.ask(PRODUCER, 'queue.clear', ['dead', 0])]],
     ['dead', false, deadLetter],
@@ -284,7 +295,7 @@ describe('deduplication ID of a job', () => {
       produce(0, { dedup: 'r', every_ms: 9 }),
     ];
     produceAll();
-    for (const id of [2, 4]) ask(PRODUCER, 'queue.remove', [id]);
+    for (const id of [2, 4]) ask(PRODUCER, 'queue.discard', [id]);
     expect(produceAll().flat()).to.deep.equal([
       [1, true],
       [5, false],
@@ -293,10 +304,10 @@ describe('deduplication ID of a job', () => {
     ]);
   });
 
-  it('stays in use if the job is removed before the switch to v4 rules', () => {
-    const { produce, ask } = setUpShard({}, false);
+  it('stays in use if the job is removed before the switch to rules 4', () => {
+    const { produce, remove } = setUpShard({}, RULES_V3);
     produce(0, { dedup: 'a' });
-    ask(PRODUCER, 'queue.remove', [1]);
+    remove(1);
     expect(produce(0, { dedup: 'a' })).to.deep.equal([[1, true]]);
   });
 });
@@ -337,22 +348,27 @@ describe('job states', () => {
     expect(setUpAllStates().ask(PRODUCER, 'queue.purge', ['ready'])).to.deep.equal([1, 0]);
   });
 
-  it('does not purge jobs that an earlier command of the same multi-command purge has unblocked', () => {
-    const { ask, produceToGroup, idsIn } = setUpShard();
-    produceToGroup('a', 2, 0);
-    for (let i = 0; i < 10; i++) ask(PRODUCER, 'queue.enqueue_many', [new Array(1000).fill(encode(0))]);
-    produceToGroup('b', 2, 9);
-    expect(ask(PRODUCER, 'queue.clear', ['ready', 0])).to.deep.equal([10_000, 4]);
-    expect(ask(PRODUCER, 'queue.clear', ['ready', 4])).to.deep.equal([2, 0]);
-    expect(idsIn('ready')).to.deep.equal([10_004, 2]);
-  });
+  for (const [condition, version] of [
+    ['', NEWEST_ENTRY_VERSION],
+    [' under rules 5', RULES_V5],
+  ] as const)
+    it(`does not purge jobs that an earlier command of the same multi-command purge has unblocked${condition}`, () => {
+      const { ask, purge, produceToGroup, idsIn } = setUpShard({}, version);
+      produceToGroup('a', 2, 0);
+      for (let i = 0; i < 10; i++) ask(PRODUCER, 'queue.enqueue_many', [new Array(1000).fill(encode(0))]);
+      produceToGroup('b', 2, 9);
+      const counts = purge('ready');
+      expect(counts).to.have.length.above(1);
+      expect(counts.reduce((sum, count) => sum + count)).to.equal(10_002);
+      expect(idsIn('ready')).to.deep.equal([10_004, 2]);
+    });
 
   it('rejects an extension with the old receipt of a job that was redriven and is now blocked', () => {
     const { ask, produceToGroup, consume } = setUpShard();
     produceToGroup('g', 2);
     consume(WORKER_A);
     ask(WORKER_A, 'queue.reject', [1, 1, '']);
-    ask(PRODUCER, 'queue.redrive', [0]);
+    ask(PRODUCER, 'queue.redrive_page', [0, null]);
     expect(ask(WORKER_A, 'queue.extend', [1, 1, 0])).to.equal('STALE_RECEIPT');
   });
 });

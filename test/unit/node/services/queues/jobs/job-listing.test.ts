@@ -54,6 +54,11 @@ describe('a listing of jobs', () => {
     for (let i = 0; i < 3; i++) shard.complete({}, 'x'.repeat(600_000));
     expect(shard.listPage({ state: 'completed' }).jobs).to.have.length(1);
     expect(shard.list({ state: 'completed' })).to.deep.equal([3, 2, 1]);
+  });
+
+  it('ends a page of the operation of 0.3.0 at a body that is too large to return', () => {
+    const shard = createKeyedShard({ keep_completed: 10 });
+    for (let i = 0; i < 3; i++) shard.complete({}, 'x'.repeat(600_000));
     const [first, cursor] = shard.read('queue.completed', [0, 0, 10]);
     const [second] = shard.read('queue.completed', [0, cursor, 10]);
     expect([first, second].map((jobs) => jobs.map(([id]) => id))).to.deep.equal([[3], [2]]);

@@ -1,6 +1,7 @@
 /** Tests the retention of completed jobs and dead letters. */
 import { expect } from 'chai';
-import { RULES_V4, RULES_V5, RULES_V9, RULES_V10 } from '../../../../../../node/engine/rules.js';
+import { RULES_V4, RULES_V9 } from '../../../../../../node/engine/rules.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../../../node/raft/entry-batch.js';
 import { decode, encode } from '../../../../../../protocol/encoding/codec.js';
 import { fromPairs, toPairs } from '../../../../../../protocol/schema/primitives/named-values.js';
 import { createKeyedShard } from '../../../../../support/services/keyed-shard.js';
@@ -88,11 +89,11 @@ describe('the retention of completed jobs', () => {
     expect([deadIds(shard), completedIds(shard), shard.idOfKey('k')]).to.deep.equal([[dead], [completed, id], id]);
   });
 
-  for (const [rules, state] of [
-    [RULES_V9, {}],
-    [RULES_V10, { state: 'completed' }],
+  for (const [details, rules, state] of [
+    ['without its state under rules 9', RULES_V9, {}],
+    ['with its state', NEWEST_ENTRY_VERSION, { state: 'completed' }],
   ] as const)
-    it(`refuses to cancel a completed job, with the details of rules version ${rules}`, () => {
+    it(`refuses to cancel a completed job, ${details}`, () => {
       const shard = createKeyedShard({ keep_completed: 1 }, {}, rules);
       const id = shard.complete();
       expect(shard.run(PRODUCER, 'queue.discard', [id]).outcome).to.deep.include({
@@ -292,7 +293,7 @@ describe('the switch from the rules of 0.3.0', () => {
     const shard = createKeyedShard({ keep_ms: 60_000 }, {}, RULES_V4);
     const completed = [shard.complete({}, 'x'.repeat(2000)), ...repeat(1100, () => shard.complete())];
     const dead = repeat(1100, () => shard.kill());
-    shard.switchRules(RULES_V5);
+    shard.switchRules();
     dead.push(shard.kill());
     finishDueWork(shard);
     expect([completedIds(shard), deadIds(shard)]).to.deep.equal([completed, dead]);

@@ -1,7 +1,6 @@
 /** Tests that a stream of keyed jobs leaves nothing behind once retention has dropped them. */
 import { expect } from 'chai';
-import { encodeTickEntry, encodeTimestampEntry } from '../../../../../../node/engine/log-entries.js';
-import { RULES_V5 } from '../../../../../../node/engine/rules.js';
+import { encodeTimestampEntry } from '../../../../../../node/engine/log-entries.js';
 import { keyPrefixOf } from '../../../../../../node/engine/tables/checkpoint-view.js';
 import { Tables } from '../../../../../../node/engine/tables/tables.js';
 import { GroupRows } from '../../../../../../node/replication/groups/group-rows.js';
@@ -26,7 +25,6 @@ function createStoredShard() {
   const messages = new MessageStore((key) => rowsOf(MESSAGES_TABLE).get(key));
   const replica = new TestReplica(createShardMachine('s0', tables, {}, messages));
   replica.apply(encodeTimestampEntry(1_700_000_000_000, false));
-  replica.machine.applyEntry(encodeTickEntry(), { index: ++replica.index, term: 1, time: 0, version: RULES_V5 });
   let [lane, added] = [0, 0];
   const run = <N extends OperationName>(operation: N, argument: ArgumentOf<N>) =>
     replica.execute(SESSION_ID, ++lane, operation, argument, { name: 'jobs', confirmed: lane - 1 }) as ResultOf<N>;

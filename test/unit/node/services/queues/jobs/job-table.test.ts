@@ -1,10 +1,13 @@
 import { expect } from 'chai';
+import { StateMachineRules } from '../../../../../../node/engine/rules.js';
 import { Tables } from '../../../../../../node/engine/tables/tables.js';
 import { JobTables, jobRowBytes } from '../../../../../../node/services/queues/core/job-table.js';
+import { positionAt } from '../../../../../support/services/test-replica.js';
 
 function openTables(bytes_max = 1000) {
   const tables = new Tables();
   const jobTables = new JobTables(tables, { job_data_bytes_max: bytes_max });
+  new StateMachineRules(tables).advance(positionAt(0));
   const open = (name: string) =>
     jobTables.open<string>(name, { pack: (row) => row, unpack: String, sizeOf: (row) => row.length }, { since: 5 });
   return { tables, jobTables, notes: open('notes'), labels: open('labels') };
@@ -21,9 +24,10 @@ describe('job tables', () => {
 
   it("store nothing for a queue once its last job's rows are deleted", () => {
     const { tables, jobTables, notes, labels } = openTables();
+    const before = [...tables.rows()];
     notes.put('a', 1, 'x');
     labels.put('a', 1, 'y');
     jobTables.deleteJob('a', 1);
-    expect([jobTables.hasRowsOf('a'), jobTables.bytes, [...tables.rows()]]).to.deep.equal([false, 0, []]);
+    expect([jobTables.hasRowsOf('a'), jobTables.bytes, [...tables.rows()]]).to.deep.equal([false, 0, before]);
   });
 });

@@ -2,6 +2,7 @@
 import { expect } from 'chai';
 import { RULES_V5, RULES_V6 } from '../../../../../../node/engine/rules.js';
 import type { Outcome } from '../../../../../../node/engine/service.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../../../node/raft/entry-batch.js';
 import { ShardQueueService } from '../../../../../../node/services/queues/queues.js';
 import { decode, encode } from '../../../../../../protocol/encoding/codec.js';
 import { LIMITS } from '../../../../../../protocol/limits.js';
@@ -24,7 +25,6 @@ const LARGE = Buffer.alloc(60_000);
 
 function createShard(...args: Parameters<typeof createQueueShard>) {
   const shard = createQueueShard(...args);
-  shard.switchRules(RULES_V5);
   const { lifecycle, records } = shard.replica.machine.service(ShardQueueService) as ShardQueueService;
   const send = (update: JobUpdate) =>
     shard.run(PRODUCER, 'queue.update', toPairs<JobUpdateField>({ id: 1, ...update }));
@@ -53,8 +53,7 @@ describe('the stack trace of a dead letter with saved state', () => {
   const SAVED = encode(JSON.stringify(['first attempt', STACK]));
 
   function failJob(rules: number, stacktrace = SAVED, stack = STACK) {
-    const shard = createShard();
-    shard.switchRules(rules);
+    const shard = createShard({}, rules);
     shard.add();
     shard.work();
     shard.update({ delivery: 1, reject: ['full', stack], state: [['stacktrace', stacktrace]] });
@@ -71,18 +70,24 @@ describe('the stack trace of a dead letter with saved state', () => {
     return { ...shard, expectStack, hasOwnCopy };
   }
 
-  it('is stored only in the state, from the rules of version 6', () => {
+  it('is stored only in the state', () => {
+    expect(failJob(NEWEST_ENTRY_VERSION).hasOwnCopy()).to.equal(false);
+  });
+
+  it('is stored only in the state from rules 6 on, and twice under rules 5', () => {
     expect([RULES_V5, RULES_V6].map((rules) => failJob(rules).hasOwnCopy())).to.deep.equal([true, false]);
   });
 
   it('is stored only in the state if the BullMQ backend has clipped it', () => {
     const long = STACK.repeat(50);
-    expect(failJob(RULES_V6, encode(JSON.stringify([long])), long.slice(0, 2000)).hasOwnCopy()).to.equal(false);
+    expect(failJob(NEWEST_ENTRY_VERSION, encode(JSON.stringify([long])), long.slice(0, 2000)).hasOwnCopy()).to.equal(
+      false,
+    );
   });
 
   it('is stored separately if the state has anything else', () => {
     for (const value of [Buffer.from([0xc1]), ONE, ...['[', 'null', '[1]', '["other"]'].map((json) => encode(json))])
-      expect(failJob(RULES_V6, value).hasOwnCopy()).to.equal(true);
+      expect(failJob(NEWEST_ENTRY_VERSION, value).hasOwnCopy()).to.equal(true);
   });
 
   it('survives later changes of the state', () => {
@@ -92,7 +97,7 @@ describe('the stack trace of a dead letter with saved state', () => {
       ['stacktrace', null, true],
     ] as const;
     for (const [name, value, needsCopy] of changes) {
-      const { update, expectStack, hasOwnCopy } = failJob(RULES_V6);
+      const { update, expectStack, hasOwnCopy } = failJob(NEWEST_ENTRY_VERSION);
       update({ state: [[name, value]] });
       expectStack();
       expect(hasOwnCopy()).to.equal(needsCopy);
@@ -182,7 +187,7 @@ describe('updating a job', () => {
   });
 
   it('changes nothing if any part is invalid or exceeds a limit', () => {
-    const { add, update, consume, saved, logs, get } = createShard({ bytes_max: 100, job_data_bytes_max: 100_000 });
+    const { add, update, consume, saved, logs, get } = createShard();
     add();
     consume(WORKER_A);
     const entries = (count: number, value: Buffer) =>
@@ -194,9 +199,6 @@ describe('updating a job', () => {
       [{ release_ms: 0 }, 'INVALID'],
       [{ delivery: 1, release_ms: 0, reject: ['', ''] }, 'INVALID'],
       [{ steps: entries(5, LARGE) }, 'TOO_BIG'],
-      [{ steps: entries(2, LARGE) }, 'QUEUE_FULL'],
-      [{ body: Buffer.alloc(101) }, 'QUEUE_FULL'],
-      [{ delivery: 1, body: Buffer.alloc(101), reject: ['', ''] }, 'QUEUE_FULL'],
     ];
     for (const [change, code] of cases)
       expect(update({ state: [['a', ONE]], log: ['a'], priority: 9, ...change }), Object.keys(change).join()).to.equal(
@@ -206,6 +208,31 @@ describe('updating a job', () => {
     update({ steps: entries(1000, ONE) });
     expect(update({ steps: [['one more', ONE]] })).to.equal('TOO_BIG');
   });
+
+  for (const [title, rules, isRunning, isApplied] of [
+    ['lets a running job exceed the limits of its queue and shard', NEWEST_ENTRY_VERSION, true, true],
+    ['changes nothing if a waiting job would exceed a limit of its queue or shard', NEWEST_ENTRY_VERSION, false, false],
+    [
+      'changes nothing if a running job would exceed a limit of its queue or shard under rules 5',
+      RULES_V5,
+      true,
+      false,
+    ],
+  ] as const)
+    it(title, () => {
+      const body = Buffer.alloc(101);
+      const changes: JobUpdate[] = [{ steps: ['a', 'b'].map((name) => [name, LARGE]) }, { body }];
+      if (isRunning) changes.push({ delivery: 1, body, reject: ['', ''] });
+      for (const change of changes) {
+        const { add, update, consume, logs, get } = createShard({ bytes_max: 100, job_data_bytes_max: 100_000 }, rules);
+        add();
+        if (isRunning) consume(WORKER_A);
+        const response = update({ log: ['a'], priority: 9, ...change });
+        expect([response === 'QUEUE_FULL', logs()['total'], get()[3][0]], Object.keys(change).join()).to.deep.equal(
+          isApplied ? [false, 1, 9] : [true, 0, 4],
+        );
+      }
+    });
 
   it("counts the body of a dead letter against the dead-letter queue's limit", () => {
     const { add, update, consume } = createShard({ bytes_max: 100 });
@@ -257,7 +284,20 @@ describe('the saved state of a job', () => {
   });
 
   it('is deleted with the log by several log entries after a purge, if it is large', () => {
-    const { add, update, ask, replica, lifecycle, tableNames } = createShard();
+    const { add, update, purge, replica, lifecycle, tableNames } = createShard();
+    for (let id = 1; id <= 200; id++) {
+      add();
+      update({ id, state: [['a', LARGE]], log: ['x'.repeat(5000)] });
+    }
+    let entries = purge().length;
+    for (; replica.machine.deadline(replica.time) <= replica.time; entries++) replica.advance(0);
+    expect(entries).to.be.above(3);
+    expect(lifecycle.jobTables.bytes).to.equal(0);
+    expect(tableNames().filter((name) => /states|logs/.test(name))).to.deep.equal([]);
+  });
+
+  it('is deleted with the log by several log entries after a purge, if it is large, under rules 5', () => {
+    const { add, update, ask, replica, lifecycle, tableNames } = createShard({}, RULES_V5);
     for (let id = 1; id <= 200; id++) {
       add();
       update({ id, state: [['a', LARGE]], log: ['x'.repeat(5000)] });

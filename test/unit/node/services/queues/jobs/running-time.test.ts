@@ -1,6 +1,7 @@
 /** Tests the running time of a job in flight, in a queue with the default settings. */
 import { expect } from 'chai';
-import { RULES_V9, RULES_V10 } from '../../../../../../node/engine/rules.js';
+import { RULES_V9 } from '../../../../../../node/engine/rules.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../../../node/raft/entry-batch.js';
 import { createShardMachine } from '../../../../../../node/state-machine/create-machines.js';
 import { OPERATIONS } from '../../../../../../protocol/schema/operations.js';
 import { fromPairs } from '../../../../../../protocol/schema/primitives/named-values.js';
@@ -16,9 +17,8 @@ function readJob(replica: TestReplica) {
   return { state, started: times[1], running_ms: Object.fromEntries(attributes)['running_ms'] };
 }
 
-function setUpShard(expire_ms: number, rules = RULES_V10) {
-  const shard = createQueueShard();
-  shard.switchRules(rules);
+function setUpShard(expire_ms: number, rules = NEWEST_ENTRY_VERSION) {
+  const shard = createQueueShard({}, rules);
   shard.produce('a', { expire_ms });
   return { ...shard, runningTime: () => readJob(shard.replica)?.running_ms };
 }
@@ -115,7 +115,7 @@ for (const [kind, expire_ms] of [
     it('is unknown for a job that started under the rules of release 0.9.0', () => {
       const { replica, consume, ask, switchRules } = setUpShard(expire_ms, RULES_V9);
       consume(WORKER_A);
-      switchRules(RULES_V10);
+      switchRules();
       ask(WORKER_A, 'queue.extend', [1, 1, 5000, false]);
       expect(readJob(replica)).to.deep.equal({ state: 'taken', started: null, running_ms: undefined });
     });
