@@ -7,6 +7,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { RULES_V3, RULES_V6 } from '../../node/engine/rules.js';
 import type { LogPosition, Outcome } from '../../node/engine/service.js';
 import { createRowTransform, initialRows, RESTORE_COUNTER_OFFSET } from '../../node/process/startup/new-cluster.js';
+import { NEWEST_ENTRY_VERSION } from '../../node/raft/entry-batch.js';
 import type { MachineLimits } from '../../node/state-machine/create-machines.js';
 import type { ApplyResult, GroupMachine } from '../../node/state-machine/group-machine.js';
 import type { DeclaredOperation } from '../../protocol/schema/operations.js';
@@ -44,7 +45,7 @@ export class ReplicaPair {
   index = 0;
   term = 1;
   time = 0;
-  rulesVersion = RULES_V3;
+  rulesVersion = NEWEST_ENTRY_VERSION;
   readonly #limits: MachineLimits;
   readonly #observer: InputObserver | undefined;
   /** Reads only the replaying replica, so that the other one still has to load the rows that an entry needs. */

@@ -119,6 +119,7 @@ export function runBoundaries(seed: number): void {
   const pair = new ReplicaPair(groupOf(declared), {});
   const workload = new DifferentialWorkload(new RandomChoices(seed), pair, typicalMix(declared));
   withFailureReport(`--seed ${seed} --mode boundaries`, pair, () => {
+    pair.rulesVersion = RULES_V3;
     workload.proposeHousekeeping('found');
     workload.proposeHousekeeping('date');
     for (const version of [RULES_V3, NEWEST_ENTRY_VERSION]) {

@@ -1,7 +1,6 @@
 /** Random arguments rarely make a transaction wait, so this run has caches hold the keys that transactions need. */
 import { expect } from 'chai';
 import { encodeSweepEntry } from '../../node/engine/log-entries.js';
-import { RULES_V4 } from '../../node/engine/rules.js';
 import type { Outcome } from '../../node/engine/service.js';
 import { CoherenceService } from '../../node/services/cache/coherence-service.js';
 import { CACHE_LINE_LIMITS } from '../../node/services/cache/limits.js';
@@ -47,7 +46,6 @@ export class TransactionRun {
       ...{ contentionChance: 0.1, sessionEndChance: 0.02, clockStepChance: 0.5, restartChance: 0.1 },
       clockSteps_ms: [1, 50, 200],
     });
-    this.#pair.rulesVersion = RULES_V4;
     this.#workload.proposeHousekeeping('date');
   }
 
@@ -70,11 +68,11 @@ export class TransactionRun {
   runDeferredChain(): void {
     this.#send('line.take', NAME, [TAKE_MODE.X, 0]);
     const checks = new Array(128).fill([NAME, ['value', null]]);
-    for (let i = 0; i < 40; i++) this.#commit([checks, [[`${i}{t}`, encode(i), 0]], [], []]);
+    for (let i = 0; i < 200; i++) this.#commit([checks, [[`${i}{t}`, encode(i), 0]], [], []]);
     this.#relinquish([NAME]);
     this.#collectOutcomes();
     if (this.#waiting.length > 0 && this.#pair.machine.deadline() === 0) this.#observed.add('deferred');
-    for (let entry = 0; entry < 2; entry++) {
+    while (this.#pair.machine.hasDueWork) {
       this.#pair.restartRebuiltReplica(true);
       this.#pair.compare();
       this.#workload.proposeHousekeeping('tick');

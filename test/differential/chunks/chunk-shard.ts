@@ -1,6 +1,7 @@
 /** A pair of replicas with helpers for chunked values. */
 import { encodeSweepEntry, encodeTickEntry, encodeTimestampEntry } from '../../../node/engine/log-entries.js';
 import { RULES_V8 } from '../../../node/engine/rules.js';
+import { NEWEST_ENTRY_VERSION } from '../../../node/raft/entry-batch.js';
 import { QUEUE_LIMITS, type QueueLimits } from '../../../node/services/queues/core/limits.js';
 import { ShardQueueService } from '../../../node/services/queues/queues.js';
 import { decode } from '../../../protocol/encoding/codec.js';
@@ -23,7 +24,7 @@ export class ChunkShard {
   readonly #clients: SimulatedClients;
   #valueCount = 0;
 
-  constructor(limits: Partial<QueueLimits> = {}, rules = RULES_V8) {
+  constructor(limits: Partial<QueueLimits> = {}, rules = NEWEST_ENTRY_VERSION) {
     this.pair = new ReplicaPair('s0', { work_rows_max: 5, queue: { ...QUEUE_LIMITS, ...limits } });
     this.pair.rulesVersion = rules;
     this.#clients = new SimulatedClients(this.pair, () => {});

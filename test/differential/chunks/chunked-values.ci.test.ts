@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import { encodePressureEntry, encodeTickEntry } from '../../../node/engine/log-entries.js';
 import { RULES_V7, RULES_V8, RULES_V9 } from '../../../node/engine/rules.js';
+import { NEWEST_ENTRY_VERSION } from '../../../node/raft/entry-batch.js';
 import { screenResult } from '../../../node/requests/chunk-screening.js';
 import { spaceUseOf } from '../../../node/requests/space-use.js';
 import { QUEUE_LIMITS } from '../../../node/services/queues/core/limits.js';
@@ -102,7 +103,7 @@ describe('a reference to a chunked value', () => {
     expect(() => shard.send('queue.schedule', ['s', shard.upload(), 4, '', '', 1000, false])).to.throw('TOO_BIG');
   });
 
-  it('is an ordinary body before the rules of version 8', () => {
+  it('is an ordinary body before rules 8', () => {
     const shard = new ChunkShard({}, RULES_V7);
     const id = shard.send('queue.enqueue', [FORGED]);
     expect(shard.send('queue.dequeue', [0], { session: RELEASED_CLIENT })).to.eql([id, FORGED]);
@@ -223,7 +224,7 @@ describe('the limits on chunked values', () => {
 describe('the chunked result of a removed job', () => {
   const EVENT_AGE_MS = 2000;
 
-  function createShard(limits = {}, rules = RULES_V9): ChunkShard {
+  function createShard(limits = {}, rules = NEWEST_ENTRY_VERSION): ChunkShard {
     const shard = new ChunkShard(limits, rules);
     shard.send('queue.configure', [[['keep_ms', 3_600_000]]]);
     return shard;
@@ -243,7 +244,7 @@ describe('the chunked result of a removed job', () => {
     expect([shard.storedAfter(event_value_ms_max - 1), shard.storedAfter(1)]).to.eql([SIZE, 0]);
   });
 
-  for (const rules of [RULES_V8, RULES_V9])
+  for (const rules of [RULES_V8, NEWEST_ENTRY_VERSION])
     it(`${rules < RULES_V9 ? 'stays' : 'gives way'} while new data is refused, under the rules ${rules}`, () => {
       const shard = createShard({}, rules);
       complete(shard);

@@ -1,6 +1,7 @@
 /** Random sequences keep queues short, so this test exceeds the sizes at which work is split or indexes overflow. */
 import { expect } from 'chai';
-import { RULES_V3, RULES_V4, RULES_V7 } from '../../../node/engine/rules.js';
+import { RULES_V3, RULES_V4 } from '../../../node/engine/rules.js';
+import { NEWEST_ENTRY_VERSION } from '../../../node/raft/entry-batch.js';
 import { decode, encode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../../protocol/schema/operations.js';
 import type { JobOptionEntry } from '../../../protocol/schema/services/queues/job-options.js';
@@ -45,7 +46,7 @@ function times<T>(length: number, create: (position: number) => T): T[] {
 }
 
 describe('a replica that is rebuilt while it has large backlogs', () => {
-  for (const rules of [RULES_V3, RULES_V4, RULES_V7]) {
+  for (const rules of [RULES_V3, RULES_V4, NEWEST_ENTRY_VERSION]) {
     it(`delivers a long message group in order, under rules ${rules}`, () => {
       const { send, finishDueWork } = createShard(rules);
       send('queue.line', ['g', times(80, (i) => [encode(i), 0, 4, `d${i}`, 0] as const)]);
@@ -81,7 +82,7 @@ describe('a replica that is rebuilt while it has large backlogs', () => {
   }
 
   it('lifts the rate limit of many message groups over several entries', () => {
-    const { send, finishDueWork } = createShard(RULES_V4);
+    const { send, finishDueWork } = createShard(NEWEST_ENTRY_VERSION);
     send('queue.configure', [
       [
         ['group_rate', 1],
@@ -99,7 +100,7 @@ describe('a replica that is rebuilt while it has large backlogs', () => {
   });
 
   it("deletes the records of removed parents' children over several entries", () => {
-    const { send, finishDueWork } = createShard(RULES_V4);
+    const { send, finishDueWork } = createShard(NEWEST_ENTRY_VERSION);
     const children = times<AddressedJob>(750, () => [QUEUE, encode(0), [['parent', [0, 'fail']]]]);
     for (let i = 0; i < 3; i++) send('queue.commit', [[], [[PARENT_QUEUE, encode(i), []], ...children]]);
     send('queue.clear', ['', 0], PARENT_QUEUE);

@@ -1,6 +1,5 @@
 /** Random sequences rarely read an election that has a leader, so this test elects leaders between steps. */
 import { expect } from 'chai';
-import { RULES_V4 } from '../../../node/engine/rules.js';
 import { decode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../../protocol/schema/operations.js';
 import { ELECTION_SERVICE } from '../../../protocol/schema/services/elections.js';
@@ -24,7 +23,6 @@ describe('a replica that is rebuilt while leaders are elected', () => {
       const outcome = workload.clients.send(request, true);
       return outcome?.form === 'result' ? (decode(outcome.bytes) as ResultOf<N>) : undefined;
     };
-    pair.rulesVersion = RULES_V4;
     workload.proposeHousekeeping('found');
     let elected = 0;
     for (let round = 0; round < 20; round++) {

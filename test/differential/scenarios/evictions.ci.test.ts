@@ -2,7 +2,6 @@
 import { expect } from 'chai';
 import { encodeFirstCommandEntry } from '../../../node/engine/log-entries.js';
 import { RULES_V7 } from '../../../node/engine/rules.js';
-import { NEWEST_ENTRY_VERSION } from '../../../node/raft/entry-batch.js';
 import { CoherenceService } from '../../../node/services/cache/coherence-service.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
@@ -91,7 +90,6 @@ describe('the mark of an evictable key', () => {
 
   it('survives a backup and its restore', () => {
     const pair = new ReplicaPair('s0', {});
-    pair.rulesVersion = NEWEST_ENTRY_VERSION;
     const apply = (envelope: Buffer) => pair.apply(encodeFirstCommandEntry(2 ** 47, envelope), () => 'command');
     apply(commandEnvelope('s0', 1, 1, 'line.write', EVICTABLE_WRITE, { name: 'k' }));
     pair.restoreBackup();

@@ -1,6 +1,7 @@
 /** Random arguments rarely describe a valid flow, so this test adds flows and settles their jobs between steps. */
 import { expect } from 'chai';
-import { RULES_V4, RULES_V10 } from '../../../node/engine/rules.js';
+import { RULES_V4 } from '../../../node/engine/rules.js';
+import { NEWEST_ENTRY_VERSION } from '../../../node/raft/entry-batch.js';
 import { QUEUE_LIMITS } from '../../../node/services/queues/core/limits.js';
 import { decode, encode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../../protocol/schema/operations.js';
@@ -36,7 +37,7 @@ function runFlows(seed: number, observed: Set<string>, rulesVersion: number): vo
   pair.rulesVersion = rulesVersion;
   workload.proposeHousekeeping('found');
   workload.proposeHousekeeping('date');
-  send('queue.keep', 'a{t}', [1000]);
+  send('queue.configure', 'a{t}', [[['keep_ms', 1000]]]);
   const added: (readonly [queue: string, id: number])[] = [];
   for (let round = 0; round < 25; round++) {
     const jobs = Array.from({ length: 2 + random.below(5) }, (_, i): AddressedJob => {
@@ -64,7 +65,7 @@ function runFlows(seed: number, observed: Set<string>, rulesVersion: number): vo
 describe('a replica that is rebuilt while it has flows', () => {
   for (const [rulesVersion, atLimit] of [
     [RULES_V4, 'omitted result'],
-    [RULES_V10, 'QUEUE_FULL'],
+    [NEWEST_ENTRY_VERSION, 'QUEUE_FULL'],
   ] as const)
     it(`matches a replica that only replays the log under rules ${rulesVersion}`, () => {
       const observed = new Set<string>();

@@ -1,7 +1,8 @@
 /** Tests that a shard at a shared limit drops the history of its largest queue, equally on a replica that restarts. */
 import { expect } from 'chai';
 import { encodePressureEntry, encodeTickEntry, encodeTimestampEntry } from '../../../node/engine/log-entries.js';
-import { RULES_V6, RULES_V7 } from '../../../node/engine/rules.js';
+import { RULES_V6 } from '../../../node/engine/rules.js';
+import { NEWEST_ENTRY_VERSION } from '../../../node/raft/entry-batch.js';
 import { QUEUE_LIMITS, type QueueLimits } from '../../../node/services/queues/core/limits.js';
 import { ShardQueueService } from '../../../node/services/queues/queues.js';
 import { EARLY_DROP_WARNING_MS } from '../../../node/services/queues/retention/early-drops.js';
@@ -24,7 +25,7 @@ class Shard {
   readonly pair: ReplicaPair;
   readonly #clients: SimulatedClients;
 
-  constructor(limits: Partial<QueueLimits>, rules = RULES_V7) {
+  constructor(limits: Partial<QueueLimits>, rules = NEWEST_ENTRY_VERSION) {
     this.pair = new ReplicaPair('s0', { work_rows_max: 5, queue: { ...QUEUE_LIMITS, ...limits } });
     this.pair.rulesVersion = rules;
     this.#clients = new SimulatedClients(this.pair, () => {});
@@ -115,18 +116,18 @@ describe('a shard at a limit that its queues share', () => {
       expect(shard.warnings()).to.eql([`${LARGE} ${cause}`]);
     });
 
-  it('drops the oldest job of any queue before the rules of version 7', () => {
+  it('drops the oldest job of any queue under rules 6', () => {
     const shard = new Shard({ completed_jobs_max: 5 }, RULES_V6);
     shard.complete(SMALL, 1);
     shard.complete(LARGE, 5);
     expect(shard.completedIn(SMALL, LARGE)).to.eql([0, 5]);
   });
 
-  it('counts the jobs of the earlier rules while they change, and then drops from the largest queue', () => {
+  it('counts the jobs of rules 6 while they change, and then drops from the largest queue', () => {
     const shard = new Shard({ completed_jobs_max: 30 }, RULES_V6);
     shard.complete(SMALL, 1);
     shard.complete(LARGE, 26);
-    shard.pair.rulesVersion = RULES_V7;
+    shard.pair.rulesVersion = NEWEST_ENTRY_VERSION;
     shard.complete(SMALL, 1);
     const { totals } = shard.queues.lifecycle.retention.completed;
     expect(totals.isComplete).to.equal(false);
@@ -182,10 +183,10 @@ describe('a shard at a limit that its queues share', () => {
     expect(shard.queues.records.linesOf(LARGE, first as number)).to.eql([]);
   });
 
-  it('stores an error and its stack trace at the expense of the queue with the most, also of the earlier rules', () => {
+  it('stores an error and its stack trace at the expense of the queue with the most, also if stored under rules 6', () => {
     const shard = new Shard({ reasons_max: 8, stacks_max: 5 }, RULES_V6);
     const large = Array.from({ length: 9 }, () => shard.kill(LARGE));
-    shard.pair.rulesVersion = RULES_V7;
+    shard.pair.rulesVersion = NEWEST_ENTRY_VERSION;
     shard.pass();
     const small = [shard.kill(SMALL), shard.kill(SMALL)];
     shard.pass();

@@ -1,6 +1,5 @@
 /** Random sequences rarely complete a job in a queue that retains it, so this test completes jobs between steps. */
 import { expect } from 'chai';
-import { RULES_V4 } from '../../../node/engine/rules.js';
 import { QUEUE_LIMITS } from '../../../node/services/queues/core/limits.js';
 import { decode, encode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../../protocol/schema/operations.js';
@@ -27,10 +26,9 @@ describe('a replica that is rebuilt while jobs are promoted, retried and retaine
       const outcome = workload.clients.send(request, true);
       return outcome?.form === 'result' ? (decode(outcome.bytes) as ResultOf<N>) : undefined;
     };
-    pair.rulesVersion = RULES_V4;
     workload.proposeHousekeeping('found');
     workload.proposeHousekeeping('date');
-    send('queue.keep', [3_600_000]);
+    send('queue.configure', [[['keep_ms', 3_600_000]]]);
     let completed = 0;
     for (let round = 0; round < 20; round++) {
       const body = encode('x'.repeat(random.pick([1, 600])));

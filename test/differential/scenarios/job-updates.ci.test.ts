@@ -1,6 +1,5 @@
 /** Random sequences rarely store large values for a job, or end its delivery with an update, so this test does. */
 import { expect } from 'chai';
-import { NEWEST_ENTRY_VERSION } from '../../../node/raft/entry-batch.js';
 import { decode, encode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName } from '../../../protocol/schema/operations.js';
 import type { JobUpdateField } from '../../../protocol/schema/services/queues/job-updates.js';
@@ -44,7 +43,6 @@ describe('a replica that is rebuilt while jobs have saved state and logs', () =>
           for (const [name] of pairs as [string][]) succeeded.add(`${operation} ${name}`);
       return result;
     };
-    pair.rulesVersion = NEWEST_ENTRY_VERSION;
     workload.proposeHousekeeping('found');
     workload.proposeHousekeeping('date');
     for (let round = 0; round < 30; round++) {

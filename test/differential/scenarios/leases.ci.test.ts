@@ -1,6 +1,7 @@
 /** A generated argument rarely names a lease that exists, so this test acquires and renews leases between steps. */
 import { expect } from 'chai';
-import { RULES_V7, RULES_V9, RULES_V10 } from '../../../node/engine/rules.js';
+import { RULES_V9, RULES_V10 } from '../../../node/engine/rules.js';
+import { NEWEST_ENTRY_VERSION } from '../../../node/raft/entry-batch.js';
 import { decode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../../protocol/schema/operations.js';
 import { LEASE_ACQUIRE_PARAMS, LOCK_MODES, LOCK_SERVICE } from '../../../protocol/schema/services/locks.js';
@@ -56,10 +57,13 @@ describe('a replica that is rebuilt while leases are held, awaited and revoked',
     expect(Math.min(counts.renewed, counts.pending, counts.rejection)).to.be.above(10, JSON.stringify(counts));
   }
 
-  it('has the same leases as a replica that only replays the log', () => compareReplicas(RULES_V7, [0]));
+  it('has the same leases as a replica that only replays the log', () => compareReplicas(NEWEST_ENTRY_VERSION, [0]));
 
-  it('has the same minimum holds as a replica that only replays the log', () => compareReplicas(RULES_V9, [0, 400]));
+  it('has the same minimum holds as a replica that only replays the log', () =>
+    compareReplicas(NEWEST_ENTRY_VERSION, [0, 400]));
 
-  it('has the same minimum holds after they have moved to the wall-clock timeline', () =>
-    compareReplicas(RULES_V9, [0, 400], RULES_V10));
+  it('has the same minimum holds under rules 9', () => compareReplicas(RULES_V9, [0, 400]));
+
+  it('has the same minimum holds after they have moved from rules 9 to the wall-clock timeline', () =>
+    compareReplicas(RULES_V9, [0, 400], NEWEST_ENTRY_VERSION));
 });

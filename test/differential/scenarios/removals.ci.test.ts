@@ -1,6 +1,6 @@
 /** Random sequences rarely remove an in-flight job of a message group, so this test removes one between steps. */
 import { expect } from 'chai';
-import { RULES_V4 } from '../../../node/engine/rules.js';
+import { encodePressureEntry } from '../../../node/engine/log-entries.js';
 import { decode, encode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName } from '../../../protocol/schema/operations.js';
 import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues/queues.js';
@@ -33,12 +33,13 @@ describe('a replica that is rebuilt while removed in-flight jobs block their mes
       const outcome = workload.clients.send(request, true);
       return outcome?.form === 'result' ? decode(outcome.bytes) : undefined;
     };
-    pair.rulesVersion = RULES_V4;
     workload.proposeHousekeeping('found');
     workload.proposeHousekeeping('date');
-    send('queue.keep', [1000]);
+    send('queue.configure', [[['keep_ms', 1000]]]);
     let removed = 0;
     for (let round = 0; round < 20; round++) {
+      // A random step can have stopped deliveries for a full disk.
+      workload.clients.propose(encodePressureEntry({ jobs_max: null, dropTarget: 0 }), () => 'no disk pressure');
       send('queue.line', [`g${round}`, ['x', 'y'].map((id) => [encode(0), 0, 9, `${id}${round}`, 0] as const)]);
       const [[id = 0] = []] = (send('queue.consume', [3, 0, 500, false]) ?? []) as number[][];
       if (send('queue.discard', [id]) === 'taken') removed++;

@@ -1,6 +1,5 @@
 /** Random sequences rarely fail a job that has its own retry policy, so this test fails some between steps. */
 import { expect } from 'chai';
-import { RULES_V4 } from '../../../node/engine/rules.js';
 import { QUEUE_LIMITS } from '../../../node/services/queues/core/limits.js';
 import { decode, encode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../../protocol/schema/operations.js';
@@ -32,7 +31,6 @@ describe('a replica that is rebuilt while jobs with retry policies fail', () => 
       const outcome = workload.clients.send(request, true);
       return outcome?.form === 'result' ? (decode(outcome.bytes) as ResultOf<N>) : undefined;
     };
-    pair.rulesVersion = RULES_V4;
     workload.proposeHousekeeping('found');
     workload.proposeHousekeeping('date');
     send('queue.configure', [

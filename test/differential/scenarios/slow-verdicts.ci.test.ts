@@ -1,7 +1,8 @@
 /** Random sequences have only one term, so this test changes the leader between slow verdicts. */
 import { expect } from 'chai';
 import { encodeBootstrapEntry } from '../../../node/engine/log-entries.js';
-import { RULES_V9, RULES_V10 } from '../../../node/engine/rules.js';
+import { RULES_V9 } from '../../../node/engine/rules.js';
+import { NEWEST_ENTRY_VERSION } from '../../../node/raft/entry-batch.js';
 import { ClusterMap } from '../../../node/services/cluster/cluster-map.js';
 import { OPERATIONS } from '../../../protocol/schema/operations.js';
 import { declarationOf } from '../clients.js';
@@ -13,7 +14,7 @@ const ROUNDS = 120;
 const UPGRADE_ROUND = 20;
 
 describe('a replica that is rebuilt while leaders give slow verdicts', () => {
-  it('ignores the same late verdicts as a replica that only replays the log', () => {
+  it('ignores the same late verdicts as a replica that only replays the log, across the switch from rules 9', () => {
     const random = new RandomChoices(1);
     const pair = new ReplicaPair('c', {});
     const workload = new DifferentialWorkload(random, pair, {
@@ -26,7 +27,7 @@ describe('a replica that is rebuilt while leaders give slow verdicts', () => {
     workload.clients.propose(encodeBootstrapEntry('cluster', 1, 3, [['n1', 'host:1', 'a']]), () => 'bootstrap');
     const kinds = new Set<string>();
     for (let round = 0; round < ROUNDS; round++) {
-      if (round === UPGRADE_ROUND) pair.rulesVersion = RULES_V10;
+      if (round === UPGRADE_ROUND) pair.rulesVersion = NEWEST_ENTRY_VERSION;
       const term = round >= UPGRADE_ROUND && random.chance(0.8) ? pair.term : 0;
       if (random.chance(0.4)) pair.term++;
       const kind = term === 0 ? 'without a term' : term === pair.term ? 'current' : 'late';

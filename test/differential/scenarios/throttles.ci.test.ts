@@ -1,6 +1,5 @@
 /** Random sequences rarely fill the rate limit of a message group, so this test fills some between steps. */
 import { expect } from 'chai';
-import { RULES_V4 } from '../../../node/engine/rules.js';
 import { decode, encode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName } from '../../../protocol/schema/operations.js';
 import { declarationOf } from '../clients.js';
@@ -27,7 +26,6 @@ describe('a replica that is rebuilt while a queue and its message groups are thr
       const outcome = workload.clients.send(request, true);
       return outcome?.form === 'result' ? decode(outcome.bytes) : undefined;
     };
-    pair.rulesVersion = RULES_V4;
     workload.proposeHousekeeping('found');
     workload.proposeHousekeeping('date');
     let delayedCount = 0;

@@ -1,6 +1,7 @@
 /** Random arguments rarely repeat a unique key while its job runs, so this test adds such duplicates between steps. */
 import { expect } from 'chai';
 import { RULES_V4, RULES_V5 } from '../../../node/engine/rules.js';
+import { NEWEST_ENTRY_VERSION } from '../../../node/raft/entry-batch.js';
 import { decode, encode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName } from '../../../protocol/schema/operations.js';
 import { DUPLICATE_POLICIES, type JobOptionEntry } from '../../../protocol/schema/services/queues/job-options.js';
@@ -14,12 +15,16 @@ import { areRelated, DifferentialWorkload } from '../workload.js';
 describe('a replica that is rebuilt while unique jobs are ignored, replaced, blocked and redriven', () => {
   const OUTCOMES = ['added', 'duplicate', 'replaced', 'blocked', 'removed taken', 'redriven'];
 
-  it('matches a replica that only replays the log', () => {
+  it('matches a replica that only replays the log under rules 4', () => {
     expect(compareReplicas(RULES_V4)).to.include.members(OUTCOMES);
   });
 
   it('matches a replica that only replays the log if jobs give up their keys', () => {
-    expect(compareReplicas(RULES_V5)).to.include.members([...OUTCOMES, 'freed a successor', 'freed a job in flight']);
+    expect(compareReplicas(NEWEST_ENTRY_VERSION)).to.include.members([
+      ...OUTCOMES,
+      'freed a successor',
+      'freed a job in flight',
+    ]);
   });
 
   /** Returns the outcomes that have occurred. */
@@ -59,7 +64,7 @@ describe('a replica that is rebuilt while unique jobs are ignored, replaced, blo
     pair.rulesVersion = rulesVersion;
     workload.proposeHousekeeping('found');
     workload.proposeHousekeeping('date');
-    send('queue.keep', [1000]);
+    send('queue.configure', [[['keep_ms', 1000]]]);
     const seen = new Set<string>();
     for (let round = 0; round < 40; round++) {
       const results = (send('queue.add', [[randomJob(), randomJob(), randomJob()]]) ?? []) as AddResult[];
@@ -71,7 +76,9 @@ describe('a replica that is rebuilt while unique jobs are ignored, replaced, blo
       if (canFree && round % 3 === 2 && free(id)) seen.add('freed a job in flight');
       if (random.chance(0.3)) seen.add(`rejected ${send('queue.reject', [id, delivery, ''])}`);
       else if (random.chance(0.4)) seen.add(`removed ${send('queue.discard', [id])}`);
-      if (random.chance(0.2) && (send('queue.redrive', [0]) as number[] | undefined)?.[0]) seen.add('redriven');
+      const redrive = () =>
+        rulesVersion < RULES_V5 ? send('queue.redrive', [0]) : send('queue.redrive_page', [0, null]);
+      if (random.chance(0.2) && (redrive() as number[] | undefined)?.[0]) seen.add('redriven');
       pair.restartRebuiltReplica(true);
       for (let step = 0; step < 3; step++) workload.step();
       pair.compare();

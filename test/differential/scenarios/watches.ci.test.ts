@@ -1,7 +1,8 @@
 /** Random arguments rarely name a watched key, so this test drives watches and ephemeral keys between random steps. */
 import { expect } from 'chai';
 import { encodeSweepEntry, encodeTickEntry } from '../../../node/engine/log-entries.js';
-import { RULES_V4, RULES_V5 } from '../../../node/engine/rules.js';
+import { RULES_V4 } from '../../../node/engine/rules.js';
+import { NEWEST_ENTRY_VERSION } from '../../../node/raft/entry-batch.js';
 import { CoherenceService } from '../../../node/services/cache/coherence-service.js';
 import { CACHE_LINE_LIMITS, type CacheLineLimits } from '../../../node/services/cache/limits.js';
 import { decode, encode } from '../../../protocol/encoding/codec.js';
@@ -30,7 +31,7 @@ const LOW_LIMITS = {
   ephemeral_keys_max: 2,
 };
 
-function createShard(seed: number, limits: Partial<CacheLineLimits> = {}, rulesVersion = RULES_V4) {
+function createShard(seed: number, limits: Partial<CacheLineLimits> = {}, rulesVersion = NEWEST_ENTRY_VERSION) {
   const random = new RandomChoices(seed);
   const pair = new ReplicaPair('s0', { cacheLines: { ...CACHE_LINE_LIMITS, ...limits } });
   const workload = new DifferentialWorkload(random, pair, {
@@ -108,37 +109,42 @@ describe('a replica that is rebuilt while it has watches and ephemeral keys', ()
     expect(observed).to.include('watch.open WAIT_LIMIT');
   });
 
-  it('continues the recall of owned cache lines for a new watch', () => {
-    const shard = createShard(0);
-    shard.pair.withoutComparing(() => {
-      for (let i = 0; i < 2100; i++) shard.send('line.take', `k${i}`, [TAKE_MODE.X, 0], 1);
+  for (const [condition, rules, entries] of [
+    ['', NEWEST_ENTRY_VERSION, { recall: 4, keys: 45, changes: 9 }],
+    [' under rules 4', RULES_V4, { recall: 2, keys: 2, changes: 3 }],
+  ] as const) {
+    it(`continues the recall of owned cache lines for a new watch${condition}`, () => {
+      const shard = createShard(0, {}, rules);
+      shard.pair.withoutComparing(() => {
+        for (let i = 0; i < 2100; i++) shard.send('line.take', `k${i}`, [TAKE_MODE.X, 0], 1);
+      });
+      shard.send('watch.open', '', [1, 'k', true], 2);
+      expect(finishDueWork(shard)).to.equal(entries.recall);
+      const { directory } = (shard.pair.machine.service(CoherenceService) as CoherenceService).arbiter;
+      expect([...directory.keysRecalledFrom(1)]).to.have.length(2100);
     });
-    shard.send('watch.open', '', [1, 'k', true], 2);
-    expect(finishDueWork(shard)).to.equal(2);
-    const { directory } = (shard.pair.machine.service(CoherenceService) as CoherenceService).arbiter;
-    expect([...directory.keysRecalledFrom(1)]).to.have.length(2100);
-  });
 
-  it("continues to delete an ended session's ephemeral keys, and then the changes of its watch", () => {
-    const shard = createShard(0);
-    const { pair, workload, send } = shard;
-    pair.withoutComparing(() => {
-      send('watch.open', '', [1, 'k', true], 2);
-      for (let i = 0; i < 2100; i++) send('line.bind', `k${i}`, [encode(i), 0, null], 1);
-      send('line.take', 'k0', [TAKE_MODE.S, 0], 3);
+    it(`continues to delete an ended session's ephemeral keys, and then the changes of its watch${condition}`, () => {
+      const shard = createShard(0, {}, rules);
+      const { pair, workload, send } = shard;
+      pair.withoutComparing(() => {
+        send('watch.open', '', [1, 'k', true], 2);
+        for (let i = 0; i < 2100; i++) send('line.bind', `k${i}`, [encode(i), 0, null], 1);
+        send('line.take', 'k0', [TAKE_MODE.S, 0], 3);
+      });
+      const endSession = (id: number) => workload.clients.propose(encodeSweepEntry(4, [id]), () => 'sweep');
+      endSession(1);
+      expect(finishDueWork(shard)).to.equal(entries.keys);
+      expect(pair.machine.resourceUsage().cache_keys?.held, 'keys while a copy is being recalled').to.equal(1);
+      endSession(3);
+      endSession(2);
+      expect(finishDueWork(shard)).to.equal(entries.changes);
+      expect(pair.machine.resourceUsage().cache_keys?.held).to.equal(0);
     });
-    const endSession = (id: number) => workload.clients.propose(encodeSweepEntry(4, [id]), () => 'sweep');
-    endSession(1);
-    expect(finishDueWork(shard)).to.equal(2);
-    expect(pair.machine.resourceUsage().cache_keys?.held, 'keys while a copy is being recalled').to.equal(1);
-    endSession(3);
-    endSession(2);
-    expect(finishDueWork(shard)).to.equal(3);
-    expect(pair.machine.resourceUsage().cache_keys?.held).to.equal(0);
-  });
+  }
 
   it("lists the same watches and key bindings, also while an ended session's key is being deleted", () => {
-    const shard = createShard(0, {}, RULES_V5);
+    const shard = createShard(0);
     const { pair, workload, send } = shard;
     const readAfterRestart = () => {
       pair.restartRebuiltReplica(true);

@@ -8,7 +8,6 @@ import {
   encodeTickEntry,
   encodeTimestampEntry,
 } from '../../../node/engine/log-entries.js';
-import { RULES_V7 } from '../../../node/engine/rules.js';
 import { MessageQueue } from '../../../node/services/messages/message-queue.js';
 import { QUEUE_LIMITS, type QueueLimits } from '../../../node/services/queues/core/limits.js';
 import { encode } from '../../../protocol/encoding/codec.js';
@@ -36,7 +35,6 @@ class Shard {
 
   constructor(limits: Partial<QueueLimits> = {}) {
     this.pair = new ReplicaPair('s0', { work_rows_max: BUDGET, queue: { ...QUEUE_LIMITS, ...limits } });
-    this.pair.rulesVersion = RULES_V7;
     this.apply(encodeTimestampEntry(Date.UTC(2030, 0, 1), false));
   }
 
