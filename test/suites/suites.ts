@@ -8,8 +8,8 @@ import { isInstalled } from '../support/processes/reverse-proxy.js';
 import { CAN_MOUNT_SMALL_DISK } from '../support/processes/small-disk.js';
 import type { Requirement, Suite } from './runner.js';
 
-/** Release 0.9.0, from which a cluster can be upgraded, and 0.8.0, which is refused. */
-const UPGRADE_COMMITS = ['0d57e965', '7f0f4a0f'];
+/** Release 0.10.0, from which a cluster can be upgraded, and 0.9.0, which is refused. */
+const UPGRADE_COMMITS = ['69a19e04', '0d57e965'];
 
 const DAY_MS = 86_400_000;
 const SEEDS_PER_DAY = 100_000;

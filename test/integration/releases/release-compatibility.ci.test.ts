@@ -24,7 +24,8 @@ import { testContentsOfRelease050 } from '../../support/released/contents-0.5.0.
 import { testArchiveOfRelease060, testBackupOfRelease060 } from '../../support/released/contents-0.6.0.js';
 import { testArchiveOfRelease070, testBackupOfRelease070 } from '../../support/released/contents-0.7.0.js';
 import { testContentsOfRelease080 } from '../../support/released/contents-0.8.0.js';
-import { testContentsOfRelease090 } from '../../support/released/contents-0.9.0.js';
+import { testArchiveOfRelease090, testContentsOfRelease090 } from '../../support/released/contents-0.9.0.js';
+import { testContentsOfRelease0100 } from '../../support/released/contents-0.10.0.js';
 import { PseudoTerminal } from '../../support/tui/pseudo-terminal.js';
 
 const [LEFT_ARROW, CTRL_D] = ['\u001b[D', '\u0004'];
@@ -133,6 +134,10 @@ describe('the data directories of release 0.8.0', () => {
   testContentsOfRelease080(useArchivedCluster('7f0f4a0f'));
 });
 
+describe('the data directories of release 0.9.0', () => {
+  testArchiveOfRelease090(useArchivedCluster('0d57e965'));
+});
+
 for (const { version, commit, testContents } of [
   { version: '0.2.0', commit: '1c86feaa', testContents: testContentsOfRelease020 },
   { version: '0.3.0', commit: '9ab543ee', testContents: testContentsOfRelease030 },
@@ -142,6 +147,7 @@ for (const { version, commit, testContents } of [
   { version: '0.7.0', commit: 'dd4cb750', testContents: testBackupOfRelease070 },
   { version: '0.8.0', commit: '7f0f4a0f', testContents: testContentsOfRelease080 },
   { version: '0.9.0', commit: '0d57e965', testContents: testContentsOfRelease090 },
+  { version: '0.10.0', commit: '69a19e04', testContents: testContentsOfRelease0100 },
 ]) {
   describe(`the backup of release ${version}`, () => {
     const released = useRestoredCluster(commit);
@@ -210,6 +216,12 @@ describe('the recording of release 0.8.0', () => {
 describe('the recording of release 0.9.0', () => {
   it('replays a failover with its nodes and command output, and rewinds', async () => {
     await replayRecording('0d57e965', ['n1 ★', 'n2 ✖', 'n3 ●', 'term 2', 'dequeue'], '› size');
+  });
+});
+
+describe('the recording of release 0.10.0', () => {
+  it('replays a failover with its nodes and command output, and rewinds', async () => {
+    await replayRecording('69a19e04', ['n1 ●', 'n2 ✖', 'n3 ★', 'term 3', 'dequeue'], '› size');
   });
 });
 

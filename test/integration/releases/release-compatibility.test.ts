@@ -3,8 +3,8 @@
  * `test/released` are in `release-compatibility.ci.test.ts`.
  */
 import { useArchivedCluster } from '../../support/released/clusters.js';
-import { testArchiveOfRelease090 } from '../../support/released/contents-0.9.0.js';
+import { testContentsOfRelease0100 } from '../../support/released/contents-0.10.0.js';
 
-describe('the data directories of release 0.9.0', () => {
-  testArchiveOfRelease090(useArchivedCluster('0d57e965'));
+describe('the data directories of release 0.10.0', () => {
+  testContentsOfRelease0100(useArchivedCluster('69a19e04'));
 });

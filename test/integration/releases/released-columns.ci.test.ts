@@ -1,4 +1,4 @@
-/** Pins the order of the columns that releases up to 0.9.0 printed, because scripts select columns by position. */
+/** Pins the order of the columns that releases up to 0.10.0 printed, because scripts select columns by position. */
 import { expect } from 'chai';
 import type { Cluster } from '../../../protocol/client/types.js';
 import type { CommandName } from '../../../tui/commands/parser/command-lookup.js';
@@ -82,7 +82,7 @@ describe('the text output of CLI commands', () => {
     return (await cluster.queue('jobs').consume())[0]?.receipt ?? '';
   }
 
-  it('starts with the columns of release 0.9.0, in their order', async () => {
+  it('starts with the columns of release 0.10.0, in their order', async () => {
     const context = createCommandContext(cluster);
     const printed: Record<string, string> = {};
     for (const [line, columns] of Object.entries(RELEASED_COLUMNS)) {

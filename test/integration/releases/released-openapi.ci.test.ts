@@ -26,6 +26,7 @@ describe("the gateway's OpenAPI document", () => {
     { version: '0.7.0', commit: 'dd4cb750' },
     { version: '0.8.0', commit: '7f0f4a0f' },
     { version: '0.9.0', commit: '0d57e965' },
+    { version: '0.10.0', commit: '69a19e04' },
   ])
     it(`keeps the operations, parameters, fields and statuses of release ${version}, and requires no new input`, () => {
       const released = JSON.parse(readFileSync(fixturePath(`${commit}.openapi.json`), 'utf8'));

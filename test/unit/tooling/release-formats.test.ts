@@ -29,10 +29,10 @@ const CURRENT_FORMATS = {
 type FormatName = keyof typeof CURRENT_FORMATS;
 
 /** Update both constants at a release, and at no other time. */
-const LATEST_RELEASE = '0.9.0';
+const LATEST_RELEASE = '0.10.0';
 const RELEASED_FORMATS: Record<FormatName, number> = {
-  entries: 9,
-  rows: 10,
+  entries: 10,
+  rows: 11,
   identity: 4,
   segments: 2,
   store: 1,

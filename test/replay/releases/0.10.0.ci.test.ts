@@ -1,0 +1,3 @@
+import { describeReleaseReplay } from '../suite.js';
+
+describeReleaseReplay('0.10.0');
