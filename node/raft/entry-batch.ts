@@ -34,7 +34,7 @@ const BATCH_FORMAT = 1;
  * The newest entry version that this release's state machines support. An entry batch states the lowest version that
  * covers all its entries, so an older node rejects the batch instead of applying it differently.
  */
-export const NEWEST_ENTRY_VERSION = 10;
+export const NEWEST_ENTRY_VERSION = 11;
 
 // Offsets of the header fields, relative to the end of the group name.
 const TERM_OFFSET = 0;

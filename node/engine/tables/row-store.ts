@@ -5,7 +5,7 @@ import type { WorkBudget } from './work-budget.js';
  * The row format versions that this release reads. A checkpoint carries the oldest version that can represent its rows.
  * Rows migrate only when they are rewritten, so each store must recognize and read every format that it has ever had.
  */
-export const ROWS_VERSION = { oldest: 2, newest: 11 } as const;
+export const ROWS_VERSION = { oldest: 2, newest: 12 } as const;
 
 /** A named set of rows that can be checkpointed while it keeps changing, and loaded again. */
 export interface RowStore {
