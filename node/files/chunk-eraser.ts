@@ -3,7 +3,7 @@
  * know which chunks those were, so every chunk that is unreferenced after a purge becomes a suspect. The eraser records
  * each use of a suspect exactly, and deletes it after a grace period without one. It voids no promise to an upload.
  * The erasure therefore also waits for chunks of other files, even after `compact --purge` if a running transfer or a
- * client before 0.9.0 has used them.
+ * client that does not renew its chunks has used them.
  */
 
 import { CallbackTimer, type TimerHeap } from '../../protocol/platform/timer-heap.js';

@@ -83,11 +83,6 @@ export class MemberFeatures {
     return Number(this.get(peer, 'election_ms')) || Number.POSITIVE_INFINITY;
   }
 
-  /** Returns true if the member supports log entries of `version`, and the messages introduced with that version. */
-  supports(peer: string, version: number): boolean {
-    return (this.#announcedVersions.get(peer) ?? OLDEST_PEER_ENTRY_VERSION) >= version;
-  }
-
   /** Returns a member that could not replicate log entries of `version`, or '' if there is none. */
   findOutdatedMember(version: number, isVoter: (id: string) => boolean = () => true): string {
     return findOutdatedMember(Object.keys(this.#identity().members), this.#versionSources(), version, isVoter);

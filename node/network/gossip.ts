@@ -138,8 +138,7 @@ export class Gossip {
 
   reportStalledPath(member: string): void {
     for (const peer of this.#peers.connected())
-      if (peer !== member && this.#features.supports(peer, RULES_V10))
-        this.#peers.send(peer, { kind: 'path_stalled', member });
+      if (peer !== member) this.#peers.send(peer, { kind: 'path_stalled', member });
   }
 
   isPeerBehind(peer: string): boolean {

@@ -159,10 +159,7 @@ function dispatch(handlers: RequestHandlers, client: ClientConnection, message: 
     case 'chunk_grow':
     case 'chunk_piece': {
       const notReady = handlers.checkFilesReady();
-      // In a rolling upgrade, a client of 0.9.0 would wait for this node on `NO_LEADER`, instead of trying another.
-      if (notReady?.code === 'NO_LEADER' && message.kind === 'chunk_write')
-        sendFailure(client, message.correlation, new ConcordError('TOO_FEW_COPIES', notReady.message));
-      else if (notReady !== null) sendFailure(client, message.correlation, notReady);
+      if (notReady !== null) sendFailure(client, message.correlation, notReady);
       else handlers.files.serve(client, message);
       break;
     }

@@ -17,6 +17,6 @@ export interface CompactionState {
   readonly after: StoredSizes | null;
   /** Why the compaction failed, or null. */
   readonly error: string | null;
-  /** True if the compaction erases all deleted data. Absent up to 0.9.0, whose purge erases only file contents. */
-  readonly erases?: boolean;
+  /** True if the compaction erases all deleted data. */
+  readonly erases: boolean;
 }

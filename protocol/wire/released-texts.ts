@@ -23,9 +23,6 @@ export function translateError(error: WireError): WireError {
   // The client sends only job options that it has validated.
   if (code === 'INVALID' && message.endsWith('expected [name, value] with a known name'))
     return unsupported('an option of this job');
-  // A shard adds this detail only from rules version 10.
-  if (code === 'NOT_FOUND' && message.endsWith('to remove it anyway, set the option `completed`'))
-    return { ...error, details: { ...details, state: 'completed' } };
   return error;
 }
 

@@ -10,7 +10,7 @@ import { print, verify } from '../support/report.js';
 import { until } from '../support/until.js';
 
 const NODE_IDS = ['n1', 'n2', 'n3'];
-const UPGRADE_STEP = 'first upgrade every older node to 0.9.0, or stop all nodes and upgrade them together';
+const UPGRADE_STEP = 'first upgrade every older node to 0.10.0, or stop all nodes and upgrade them together';
 const MESSAGES_PER_STEP = 20;
 const TIMEOUT_MS = 60_000;
 
@@ -43,7 +43,7 @@ export async function checkRefusedRelease(refused: string, previous: string): Pr
   const joinFlags = `--id n4 --cluster test --data ../n4 --listen ${address} --join ${listen}`;
   const joined = await runBash(data, `concord-node ${joinFlags}`);
   print(`  ${joined.err.trim().split('\n').at(-1)}`);
-  verify(joined.code !== 0 && joined.err.includes('0.9.0'), 'a new node does not join, and names the release it needs');
+  verify(joined.code !== 0 && joined.err.includes('0.10.0'), 'a new node does not join, and names the release it needs');
 
   await replace('n1');
   for (const id of NODE_IDS) await waitForStepInLog(id);

@@ -15,10 +15,10 @@ const NODE_TIMEOUT_MS = 2000;
 
 export interface NodeCertificateStatus extends NodeAuthorities {
   readonly id: string;
-  /** The DNS name that the node expects in certificates. Absent up to 0.9.0. */
-  readonly tls_name?: string;
-  /** The users that are connected to the node with another name than `tls_name`. Absent up to 0.9.0. */
-  readonly other_name_users?: readonly string[];
+  /** The DNS name that the node expects in certificates. */
+  readonly tls_name: string;
+  /** The users that are connected to the node with another name than `tls_name`. */
+  readonly other_name_users: readonly string[];
   /** Why the node rejects the certificate files on its disk, or null. */
   readonly refusal: string | null;
 }

@@ -115,9 +115,7 @@ export class SlowMemberMonitor {
 
   #record({ id, slow }: VerdictChange): void {
     const { groups, internalClient, handlers } = this.#host;
-    const { machine, raft } = groups.coordination;
-    // A member of release 0.9.0 could not apply a verdict with a term.
-    const term = machine.rules.version >= RULES_V10 ? raft.term : 0;
+    const { term } = groups.coordination.raft;
     const fields = { id, slow: slow !== null, median_ms: 0, tail_ms: 0, others_ms: 0, ...slow, term };
     this.#isRecording = true;
     internalClient.runCommand('member.slow', SET_SLOW.argument.toTuple(fields), (hasChanged) => {

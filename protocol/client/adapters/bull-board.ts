@@ -293,8 +293,7 @@ export class ConcordBoardAdapter extends BaseAdapter {
       reverse: true,
       brief: true,
     });
-    const page = await unlessCode(cluster.read('queue.jobs', selection, { queue: name }), 'UNKNOWN_COMMAND');
-    if (page === undefined) return await this.#list(state, offset, n);
+    const page = await cluster.read('queue.jobs', selection, { queue: name });
     const { jobs = [] } = fromPairs(page.value as ResultOf<'queue.jobs'>);
     return await this.#load(
       state,

@@ -41,9 +41,8 @@ export async function createInvitation(
   const secret = generateSecret(`join-${Math.max(0, ...usedNumbers) + 1}`, clusterTrust);
   const user = { name: secret.user, secrets: 0, hash: hashSecret(secret.text), ttl_ms: INVITATION_TTL_MS };
   await cluster.command('user.set', SET_USER_PARAMS.toTuple({ ...user, rights: [['join', '', '']] }));
-  // Any member can be down or removed before the invitation is used. Setup of release 0.9.0 needs the first one up.
-  const members = [...cluster.members].sort((a, b) => Number(b.connected) - Number(a.connected));
-  return { nodes: members.map(({ address }) => address), secret };
+  // Any member can be down or removed before the invitation is used.
+  return { nodes: cluster.members.map(({ address }) => address), secret };
 }
 
 export function formatJoinInstructions(invitation: string): string {

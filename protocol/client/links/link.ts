@@ -81,8 +81,6 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   instanceId = '';
   /** True if the node has reported that it is shutting down, so new requests may be lost with the connection. */
   isStopping = false;
-  /** The newest log entry version that the node supports, from the last welcome. */
-  entryVersion = 0;
   readonly #timers: TimerHeap;
   readonly #owner: LinkOwner;
   readonly #directPath: DirectPathMonitor;
@@ -362,7 +360,6 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.incarnation = welcome.incarnation;
     this.isHandshakeStale = false;
     this.node = welcome.id;
-    this.entryVersion = entryVersionOf(welcome);
     this.#gate = new RequestGate(this.#gateHost, LIMITS.share_bytes_min);
     this.#pathTester = new PathTester(this.#timers, connection, handshake_ms, {
       send: (message) => this.send(message),

@@ -182,9 +182,9 @@ export class Session {
   }
 
   /** Opens a session. If a response is lost, the retry may open a second session, and the first expires unused. */
-  #open(tracer?: HopTracer, omitsProcess = false): void {
+  #open(tracer?: HopTracer): void {
     const { clientId, ttl_ms, follow: followsRedirects, purpose: name = '' } = this.#settings;
-    const process = omitsProcess ? undefined : this.#process && toReportable(this.#process);
+    const process = this.#process && toReportable(this.#process);
     const body = encode(OPEN_SESSION_PARAMS.toTuple({ client: clientId, ttl_ms, ...process }));
     const operation = OPERATIONS['session.open'].number;
     const principal = this.queries.links.identity?.user ?? '';
@@ -205,11 +205,7 @@ export class Session {
           envelope: encodeEnvelope({ ...header, deadline_ms, operation, body }),
         }),
         onResponse: (response, link, sent_ms) => this.#onOpenResponse(response, link.node, sent_ms),
-        onFailure: (error) => {
-          // A leader of release 0.9.0 rejects the process if a member is older, or if it has not reached one yet.
-          if (isUnknownCommand(error) && !omitsProcess) this.#open(tracer, true);
-          else this.#onOpenFailed(error);
-        },
+        onFailure: (error) => this.#onOpenFailed(error),
         tracer,
       },
       OPEN_TIMEOUT_MS,

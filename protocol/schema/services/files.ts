@@ -62,7 +62,7 @@ const limits = {
   ),
   described_max: limit(
     50_000,
-    'File versions that have a content type or metadata, while any node runs a release before 0.9.0. At the limit: `FILE_LIMIT`.',
+    'File versions that have a content type or metadata, in log entries of releases before 0.9.0. At the limit: `FILE_LIMIT`.',
   ),
   staged_ms_max: limit(1_800_000, 'Cluster time from staging the chunks of a file to committing it with `file.put`.'),
 };

@@ -73,7 +73,7 @@ describe('the data directories of commit bb9b011', () => {
     const jobs = await cluster.queue('jobs').consume({ n: 10 });
     expect(jobs.map(({ deliveries }) => deliveries).sort()).to.deep.equal([1, 1, 1, 1, 1, 2]);
     const peekRows = async (queue: string, state: 'dead' | '') =>
-      (await cluster.read('queue.look', [state, 9, 0, 10], { queue })).value as unknown[];
+      (await cluster.read('queue.peek', [state, 9, 0, 10], { queue })).value as unknown[];
     expect(await peekRows('later', '')).to.have.lengthOf(1);
     const [ship] = await peekRows('ships', 'dead');
     expect(ship).to.include('no harbour');

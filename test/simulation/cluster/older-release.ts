@@ -15,7 +15,7 @@ const LENGTH_PREFIX_BYTES = 4;
  * The entry format version that each peer message requires, if it is above the floor. Responses are not listed, because the
  * simulated member runs the current code and so sends requests that an older release would not.
  */
-const MIN_VERSION_BY_MESSAGE: Readonly<Record<string, number>> = { path_stalled: 10 };
+const MIN_VERSION_BY_MESSAGE: Readonly<Record<string, number>> = {};
 
 /** Wraps the network of a node that simulates, or once simulated, a release with the given entry format version. */
 export function asOlderRelease(network: Network, entriesVersion: number): Network {

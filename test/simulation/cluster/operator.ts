@@ -12,7 +12,6 @@ const ALLOWED_OPERATOR_ERRORS: ReadonlySet<string> = new Set([
   ...ALLOWED_ERRORS,
   'LAST_MEMBER',
   'UNKNOWN_NODE',
-  'UNKNOWN_COMMAND',
 ]);
 
 export class Operator {

@@ -6,7 +6,7 @@
  */
 
 import { decodeEntry, encodeTickEntry } from '../../../node/engine/log-entries.js';
-import { RULES_V9 } from '../../../node/engine/rules.js';
+import { OLDEST_PEER_ENTRY_VERSION } from '../../../protocol/wire/version-floor.js';
 import { FILE_SETTINGS, fileLimitsFor } from '../../../node/files/settings.js';
 import { toProposal } from '../../../node/replication/replicas/replica.js';
 import type { MachineLimits } from '../../../node/state-machine/create-machines.js';
@@ -315,7 +315,7 @@ class SeedRun {
     if (workload === 'file-safety') throw new TypeError('file-safety has its own phases: use `runFileSafety`');
     if (workload === 'slow-nodes' || workload === 'power-cuts')
       throw new TypeError(`${workload} runs another workload: use \`generateSeedConfig\``);
-    if (config.slowNodes) for (const id of config.olderNodes ?? []) cluster.machine(id).entriesVersion = RULES_V9;
+    for (const id of config.olderNodes ?? []) cluster.machine(id).entriesVersion = OLDEST_PEER_ENTRY_VERSION;
     this.#workload = isFeatureWorkload(workload)
       ? new FEATURE_WORKLOADS[workload](new FeatureContext(cluster, config, dice), config)
       : new WORKLOADS[workload](cluster, config, dice);

@@ -46,9 +46,9 @@ const POLL_INTERVAL_MS = 100;
 
 /**
  * Additional error codes that cache calls can return. UNKNOWN_NODE: the node joined after the client started, or was
- * removed. UNKNOWN_COMMAND: a new leader does not know yet whether all members run a release with caches.
+ * removed.
  */
-const ALLOWED_CACHE_ERRORS: ReadonlySet<string> = new Set(['UNKNOWN_NODE', 'UNKNOWN_COMMAND']);
+const ALLOWED_CACHE_ERRORS: ReadonlySet<string> = new Set(['UNKNOWN_NODE']);
 
 export const ABSENT_KEY: VersionedValue = { value: null, version: 0 };
 

@@ -55,7 +55,6 @@ export const ALLOWED_FILE_ERRORS: ReadonlySet<string> = new Set([
   'NO_COPY',
   'RESTAGE',
   'UNKNOWN_NODE',
-  'UNKNOWN_COMMAND',
   'CLOSED',
 ]);
 

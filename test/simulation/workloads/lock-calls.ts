@@ -392,11 +392,9 @@ export class LockCalls {
   #contentionErrors(
     { holds }: LockOwner,
     names: readonly string[],
-    { wait_ms, min_hold_ms = 0 }: LockRequestSettings,
+    { wait_ms }: LockRequestSettings,
   ): ReadonlySet<string> {
     const allowedErrors = new Set([...LOCK_LOST_CODES, wait_ms > 0 ? 'LOCK_TIMEOUT' : 'WOULD_BLOCK']);
-    // A leader rejects a minimum hold until it has learned that all members support it.
-    if (min_hold_ms > 0) allowedErrors.add('UNKNOWN_COMMAND');
     // DEADLOCK is impossible for a request that does not wait, from an owner that holds nothing.
     if (wait_ms > 0 || holds.length > 0) allowedErrors.add('DEADLOCK');
     // A nested request fails if the owner loses its existing hold on that lock.

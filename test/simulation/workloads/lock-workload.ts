@@ -1,5 +1,4 @@
 /** Workload that uses locks and semaphores in all the ways that the client library supports. */
-import { RULES_V9 } from '../../../node/engine/rules.js';
 import type { Cluster, LockMode } from '../../../protocol/client/types.js';
 import type { CallResult } from '../checkers/call-checker.js';
 import type { ClientHold } from '../checkers/client-holds.js';
@@ -56,8 +55,6 @@ export class LockWorkload implements ClientWorkload {
     this.#config = config;
     this.#dice = dice;
     this.#usesRequestLimit = !config.olderNodes?.length && cluster.streams.get('request limit').uint32() % 2 === 0;
-    // Release 0.8.0 rejects minimum holds, and 0.9.0 times them in cluster time.
-    for (const id of config.olderNodes ?? []) cluster.machine(id).entriesVersion = RULES_V9;
     this.#locks = new LockCalls(cluster);
     this.#fencedResources = new FencedResources(cluster, dice, this.#locks, 2 * config.ttl_ms, () =>
       this.#drawTimeout(),

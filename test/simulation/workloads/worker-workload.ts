@@ -27,7 +27,7 @@ const POLL_INTERVAL_MS = 200;
  * Error codes that workers may also receive, because a message was redelivered to another worker, or because a new
  * leader does not know yet whether any member runs Concord's first release.
  */
-const ALLOWED_WORKER_ERRORS: ReadonlySet<string> = new Set(['STALE_RECEIPT', 'NOT_FOUND', 'UNKNOWN_COMMAND', 'CLOSED']);
+const ALLOWED_WORKER_ERRORS: ReadonlySet<string> = new Set(['STALE_RECEIPT', 'NOT_FOUND', 'CLOSED']);
 
 export class WorkerWorkload implements ClientWorkload {
   readonly calls: CallChecker;
@@ -121,7 +121,7 @@ export class WorkerWorkload implements ClientWorkload {
         const hasProgress = (await worker.consumeAndAck(queue, timeout_ms)) > 0;
         // Extend the deadline on progress, because a queue with a concurrency limit of 1 drains slowly.
         if (hasProgress) end = time.now() + timeout_ms;
-        const { value } = await client.read('queue.look', ['', 9, 0, 1], { queue, timeout_ms });
+        const { value } = await client.read('queue.peek', ['', 9, 0, 1], { queue, timeout_ms });
         const [remaining] = value as unknown[][];
         if (remaining === undefined) break;
         if (time.now() > end)

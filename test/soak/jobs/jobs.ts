@@ -237,7 +237,7 @@ async function drainQueues(control: Cluster, record: JobJournal): Promise<number
       await worker.redrive(queue, CALL_TIMEOUT_MS);
       await worker.consumeAndAck(queue, CALL_TIMEOUT_MS);
       const options = { queue, timeout_ms: DRAIN_TIMEOUT_MS };
-      remaining = (await control.read('queue.look', ['', 9, 0, 1], options)).value as unknown[];
+      remaining = (await control.read('queue.peek', ['', 9, 0, 1], options)).value as unknown[];
       return remaining.length === 0;
     };
     await until(`${queue} is empty`, isEmpty, () => JSON.stringify(remaining), DRAIN_TIMEOUT_MS);

@@ -42,7 +42,7 @@ describe('a BullMQ worker whose cluster responds slowly', () => {
       name: '{bull}mail',
       connection,
       cluster: stub<Client>({ isClosing: false, keepSession: () => async () => {} }),
-      shared: stub<SharedState>({ locks: new Map(), notifyRefusedUntil_ms: 0 }),
+      shared: stub<SharedState>({ locks: new Map() }),
       options: { timeout_ms: 60_000, signal: new AbortController().signal },
       pipeline: new Pipelines({ cluster: undefined }).of(connection, '{bull}'),
       command: command as NativeQueue['command'],

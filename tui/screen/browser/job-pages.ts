@@ -39,9 +39,7 @@ export async function* jobPages(
     // A queue without retention rejects the listing of its completed jobs.
     if (state === 'completed')
       return await unlessCode(read(position === undefined ? [id] : [id, position, position]), 'INVALID');
-    // On a node of 0.9.0, a shard lists dead letters only in delivery order until its next write.
-    const newestFirst = state === 'dead' && (await unlessCode(read([id], { by_finish: true }), 'UNKNOWN_COMMAND'));
-    return newestFirst || (await read([priority, id]));
+    return await (state === 'dead' ? read([id], { by_finish: true }) : read([priority, id]));
   };
   for (let { after } = request; ;) {
     const jobs = ((await readPage(after)) ?? []).map(decodeJob);

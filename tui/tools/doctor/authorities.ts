@@ -43,7 +43,7 @@ function checkTlsNames({ nodes }: AuthorityStatus, place: CommandPlace): DoctorF
 
 /** A secret with another name works only while the certificates have that name too. */
 function checkClientNames(nodes: AuthorityStatus['nodes'], place: CommandPlace): DoctorFinding[] {
-  const users = [...new Set(nodes.flatMap(({ other_name_users = [] }) => other_name_users))];
+  const users = [...new Set(nodes.flatMap(({ other_name_users }) => other_name_users))];
   if (users.length === 0) return [];
   const problem = `clients of ${joinNames(users)} still connect with a secret for another name than ${nodes[0]?.tls_name}, so a certificate with only that name would lock them out`;
   const remedy = advice`run ${suggestInShell('user NAME secret')} for each user, and restart their clients with the new secret`;

@@ -59,7 +59,6 @@ export function createFactory(
     timeout_ms: given_ms || DEFAULT_TIMEOUT_MS,
     hasTimeout: given_ms > 0,
     locks: new Map(),
-    notifyRefusedUntil_ms: 0,
     warnOnce(text) {
       if (warnings.has(text) || warnings.size === WARNINGS_MAX) return;
       warnings.add(text);

@@ -62,8 +62,6 @@ const SCHEDULING_POLL_MS = 10;
  * arrives. The margin is small, because a slow disk can delay every response by three syncs.
  */
 const RESPONSE_MS_MAX = CONFIRMATION_MS_MAX - 3000;
-/** After a cluster with nodes of release 0.9.0 has refused the option `notify`, fetches omit it for this time. */
-const NOTIFY_RETRY_MS = 60_000;
 /** The errors that one lock or result can cause. */
 const SETTLEMENT_ERROR_CODES = ['WRONG_STATE', 'NO_SPACE', 'INVALID'] as const;
 
@@ -200,7 +198,7 @@ export class Fetcher {
       });
     } catch (error) {
       // The caller of a refused settlement gets its error, which must not also fail BullMQ's wait.
-      const isRefused = command.stage === 'settling' && hasCode(error, 'UNKNOWN_COMMAND', ...SETTLEMENT_ERROR_CODES);
+      const isRefused = command.stage === 'settling' && hasCode(error, ...SETTLEMENT_ERROR_CODES);
       idleWait.end(command, isRefused ? undefined : error);
       if (isRefused) idleWait.wake();
       throw hasCode(controller.signal.reason, 'TIMEOUT') ? controller.signal.reason : error;
@@ -229,7 +227,6 @@ export class Fetcher {
   /** Fetches jobs. If another worker has taken them, the command waits on, and BullMQ's next wait adopts it. */
   async #fetchOrWait(
     most: number,
-    fetchOnly: () => Promise<WorkResponse>,
     onSent: (sent_ms: number) => void,
   ): Promise<WorkResponse> {
     const replaced = this.#idleWait.replace();
@@ -241,10 +238,6 @@ export class Fetcher {
         };
         this.#sendWait([], most, () => resolve([]), onFetched).catch(reject);
       });
-    } catch (error) {
-      if (!hasCode(error, 'UNKNOWN_COMMAND', 'INVALID')) throw error;
-      this.#queue.shared.notifyRefusedUntil_ms = performance.now() + NOTIFY_RETRY_MS;
-      return await fetchOnly();
     } finally {
       // Only a wrongly predicted wakeup leaves the wait open. An abort builds an error, which would delay every job.
       if (!replaced?.hasEnded) replaced?.controller.abort();
@@ -353,7 +346,7 @@ export class Fetcher {
           runsWhileClosing: most === 0 && settlements.every(([, action]) => action === 'return'),
           onUploaded: () => onSent(performance.now()),
         });
-      const jobs = await (canWait ? this.#fetchOrWait(most, fetch, onSent) : fetch());
+      const jobs = await (canWait ? this.#fetchOrWait(most, onSent) : fetch());
       const now_ms = performance.now();
       const isOwn = typeof jobs !== 'number' && manualToken === undefined;
       if (isOwn) this.#receive(jobs, most, sent_ms);
@@ -377,8 +370,7 @@ export class Fetcher {
   }
 
   get #canFetchAndWait(): boolean {
-    const isSupported = performance.now() >= this.#queue.shared.notifyRefusedUntil_ms;
-    return isSupported && this.#planner.canFetchAndWait && this.#idleWait.canFetchAndWait;
+    return this.#planner.canFetchAndWait && this.#idleWait.canFetchAndWait;
   }
 
   get #canSettleAndWait(): boolean {

@@ -8,9 +8,6 @@ import type { EndOfCode } from '../../session/session-keeper.js';
 // An application's tests may replace the globals with fakes.
 const { setTimeout, clearTimeout } = globalThis;
 
-/** The application's client can come from a copy of release 0.9.0, which has no `keepSession`. */
-type KeepingClient = Partial<Pick<Client, 'keepSession'>>;
-
 export interface KeptJob {
   /** Keeps the session until the job's lock expires in `lock_ms`. As on Redis, a hung processor then loses its job. */
   renew(lock_ms: number): void;
@@ -21,7 +18,7 @@ export class KeptJobs {
   /** BullMQ runs one job at a time with each token. */
   readonly #byToken = new Map<string, KeptJob>();
 
-  keep(client: KeepingClient, token: string, lock_ms: number): KeptJob {
+  keep(client: Pick<Client, 'keepSession'>, token: string, lock_ms: number): KeptJob {
     let onEnded: EndOfCode | undefined;
     let timer: NodeJS.Timeout | undefined;
     const release = () => {
@@ -33,7 +30,7 @@ export class KeptJobs {
       renew: (left_ms) => {
         if (this.#byToken.get(token) !== job) return;
         // A lock outlasts an outage of the cluster, so a renewal can succeed after the timer has fired.
-        onEnded ??= client.keepSession?.();
+        onEnded ??= client.keepSession();
         clearTimeout(timer);
         timer = setTimeout(release, left_ms).unref();
       },

@@ -26,7 +26,5 @@ export interface SharedState {
   readonly hasTimeout: boolean;
   /** By job key. A job that any `Queue` of the process has loaded can be settled with the worker's token. */
   readonly locks: Map<string, JobLock>;
-  /** Until this monotonic time, fetches omit the option `notify`, which the cluster has refused. */
-  notifyRefusedUntil_ms: number;
   warnOnce(text: string): void;
 }

@@ -136,7 +136,7 @@ export const QUEUE_SUMMARY_FIELDS = [
   param('settings', POSITIONAL_SETTINGS, 'the basic settings; `queue.settings` returns all'),
 ] as const;
 export const BLOCKED_COUNT_NOTE =
-  'The count `blocked` is the number of delayed messages that wait for their message group. A node of 0.9.0 can omit it.';
+  'The count `blocked` is the number of delayed messages that wait for their message group.';
 
 export function formatSettings(change: QueueSettingsChange, queue: string): string {
   const assignments = SETTING_ENTRIES.map(([name, setting]) => {

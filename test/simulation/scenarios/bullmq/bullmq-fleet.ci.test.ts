@@ -3,7 +3,8 @@
 import 'bullmq';
 import type { Job, Processor, Queue, WorkerOptions } from 'bullmq';
 import { expect } from 'chai';
-import { RULES_V9, RULES_V10 } from '../../../../node/engine/rules.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../node/raft/entry-batch.js';
+import { OLDEST_PEER_ENTRY_VERSION } from '../../../../protocol/wire/version-floor.js';
 import { explainEntry } from '../../../../node/state-machine/explain.js';
 import { SimulatedCluster } from '../../cluster/cluster.js';
 import { loadBullMQ } from '../../workloads/features/bullmq-backend-loader.js';
@@ -337,10 +338,10 @@ describe('a fleet of BullMQ workers', () => {
   });
 });
 
-describe('idle BullMQ workers during an upgrade from release 0.9.0', () => {
+describe('idle BullMQ workers during an upgrade from the previous release', () => {
   it('run each job before and after the rules switch, and report no error', async () => {
     const cluster = new SimulatedCluster(1, {});
-    cluster.machine('n3').entriesVersion = RULES_V9;
+    cluster.machine('n3').entriesVersion = OLDEST_PEER_ENTRY_VERSION;
     cluster.start(...cluster.ids);
     await makeLeader(cluster, 'n1', 'c', 's0');
     const { Queue, Worker } = loadBullMQ(cluster, await cluster.result(cluster.client('a')));
@@ -357,14 +358,11 @@ describe('idle BullMQ workers during an upgrade from release 0.9.0', () => {
       }
       return cluster.replica('n1', 's0')?.machine.rules.version;
     };
-    expect(await runJobs()).to.equal(RULES_V9);
+    expect(await runJobs()).to.equal(OLDEST_PEER_ENTRY_VERSION);
     cluster.kill('n3');
-    cluster.machine('n3').entriesVersion = RULES_V10;
+    cluster.machine('n3').entriesVersion = NEWEST_ENTRY_VERSION;
     cluster.start('n3');
-    expect(await runJobs()).to.equal(RULES_V10);
-    // The workers now try the refused option again.
-    await cluster.advance(60_000);
-    await runJobs();
+    expect(await runJobs()).to.equal(NEWEST_ENTRY_VERSION);
     expect(errors.codes).to.deep.equal([]);
   });
 });

@@ -1,6 +1,6 @@
 /** Tests the check behind `/readyz/quorum`: it passes on exactly the nodes that count toward a quorum. */
 import { expect } from 'chai';
-import { RULES_V9 } from '../../../../node/engine/rules.js';
+import { OLDEST_PEER_ENTRY_VERSION } from '../../../../protocol/wire/version-floor.js';
 import { NEWEST_ENTRY_VERSION } from '../../../../node/raft/entry-batch.js';
 import { SimulatedCluster } from '../../cluster/cluster.js';
 import type { SimulationOptions } from '../../cluster/nodes.js';
@@ -112,7 +112,7 @@ describe('quorum readiness', () => {
 
   it('passes on each node of a rollout from an older release', async () => {
     cluster = new SimulatedCluster(1, { probesQuorum: true });
-    for (const id of cluster.ids) cluster.machine(id).entriesVersion = RULES_V9;
+    for (const id of cluster.ids) cluster.machine(id).entriesVersion = OLDEST_PEER_ENTRY_VERSION;
     cluster.start(...cluster.ids);
     await makeLeader(cluster, 'n3', 'c', 's0');
     for (const id of cluster.ids.toReversed()) {

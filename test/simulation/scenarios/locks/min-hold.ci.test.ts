@@ -1,15 +1,13 @@
-/** Tests minimum holds through the client library: paused holders, restarts, lost grants and older nodes. */
+/** Tests minimum holds through the client library: paused holders, restarts and lost grants. */
 import { expect } from 'chai';
-import { RULES_V9 } from '../../../../node/engine/rules.js';
 import { SimulatedCluster } from '../../cluster/cluster.js';
 import { expectFailure, makeLeader } from '../scenario-helpers.js';
 
 const min_hold_ms = 600_000;
 
 describe('a minimum hold in a cluster', () => {
-  async function start(entriesVersion?: number) {
+  async function start() {
     const cluster = new SimulatedCluster(1);
-    if (entriesVersion !== undefined) cluster.machine('n3').entriesVersion = entriesVersion;
     cluster.start(...cluster.ids);
     await makeLeader(cluster, 'n1', 'c');
     const [first, second] = [await cluster.result(cluster.client('a')), await cluster.result(cluster.client('b'))];
@@ -40,14 +38,6 @@ describe('a minimum hold in a cluster', () => {
     const lock = (await cluster.result(cluster.client('c'))).lock('k');
     expect((await expectFailure(cluster, lock.acquire({ wait_ms: 0 }))).message).to.contain('(minimum hold)');
     await cluster.result(lock.acquire({ wait_ms: 60_000 }));
-  });
-
-  it('does not elapse during an outage while a node runs release 0.9.0', async () => {
-    const { cluster, first } = await start(RULES_V9);
-    await cluster.result(first.acquire({ min_hold_ms }).then((lock) => lock.release()));
-    await stopAllNodes(cluster, min_hold_ms);
-    const lock = (await cluster.result(cluster.client('c'))).lock('k');
-    expect((await expectFailure(cluster, lock.acquire({ wait_ms: 0 }))).message).to.contain('(minimum hold)');
   });
 
   it('is dropped if the caller cancels while the grant is in flight', async () => {

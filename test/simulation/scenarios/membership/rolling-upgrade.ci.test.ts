@@ -62,7 +62,7 @@ describe('a rolling upgrade', () => {
       await cluster.result(client.queue('jobs').enqueue('job'));
       expect(memberAt('n2', id)).to.nested.include({ connected: false, 'unreachable.cause': 'rejected' });
       expect(memberAt('n2', id)?.unreachable?.message).to.equal(
-        `${id} runs a release before 0.9.0, which is too old for n2: first upgrade every older node to 0.9.0, or stop all nodes and upgrade them together`,
+        `${id} runs a release before 0.10.0, which is too old for n2: first upgrade every older node to 0.10.0, or stop all nodes and upgrade them together`,
       );
       expect(rulesOf('n2')).to.equal(OLDEST_PEER_ENTRY_VERSION);
 

@@ -1,6 +1,6 @@
 /** Tests that every Raft group switches to the newest rules without a write, and before it serves a read. */
 import { expect } from 'chai';
-import { RULES_V9 } from '../../../../node/engine/rules.js';
+import { OLDEST_PEER_ENTRY_VERSION } from '../../../../protocol/wire/version-floor.js';
 import { ROWS_VERSION } from '../../../../node/engine/tables/row-store.js';
 import { NEWEST_ENTRY_VERSION } from '../../../../node/raft/entry-batch.js';
 import { GroupMachine } from '../../../../node/state-machine/group-machine.js';
@@ -22,10 +22,10 @@ const ORDINARY_VALUES = { hints: [], boundaryChance: 0, unusualChance: 0, names:
 const NEARLY_FULL_BYTES = 4096;
 const SEEDS = [1, 2, 3];
 
-/** Starts a cluster whose member n3 supports only the rules `RULES_V9`, and waits until the cluster is idle. */
+/** Starts a cluster whose member n3 runs the previous release, and waits until the cluster is idle. */
 async function startOutdatedCluster(seed: number, nodeIds = ['n1', 'n2', 'n3']): Promise<SimulatedCluster> {
   const cluster = new SimulatedCluster(seed, { nodeIds });
-  cluster.machine('n3').entriesVersion = RULES_V9;
+  cluster.machine('n3').entriesVersion = OLDEST_PEER_ENTRY_VERSION;
   cluster.start(...cluster.ids);
   await makeLeader(cluster, 'n1', 'c');
   await cluster.advance(STEP_TIMEOUT_MS);
@@ -131,7 +131,7 @@ for (const [title, start] of Object.entries(STARTS))
 describe('an idle cluster with an outdated member', () => {
   it('serves reads on the newest rules that this member supports', async () => {
     const cluster = await startOutdatedCluster(1);
-    expect(rulesOf(cluster)).to.deep.equal([RULES_V9]);
+    expect(rulesOf(cluster)).to.deep.equal([OLDEST_PEER_ENTRY_VERSION]);
     const client = await cluster.result(cluster.client('reader'));
     for (const node of cluster.ids) expect(await cluster.result(client.queue('jobs').size({ node }))).to.equal(0);
   });

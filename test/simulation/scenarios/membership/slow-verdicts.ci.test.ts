@@ -145,26 +145,6 @@ describe('slow verdict', () => {
         [termOf(cluster), true],
       ]);
     });
-
-    it('carries its term only once all members support that', async () => {
-      const cluster = new SimulatedCluster(1);
-      cluster.machine('n2').entriesVersion = RULES_V9;
-      cluster.start(...cluster.ids);
-      await makeLeader(cluster, 'n1', 'c');
-      const verdicts = recordVerdicts();
-      makeDistant(cluster, 'n3');
-      await waitForSlowMembers(cluster, ['n3'], 20_000);
-      cluster.kill('n2');
-      cluster.machine('n2').entriesVersion = NEWEST_ENTRY_VERSION;
-      cluster.start('n2');
-      cluster.network.delayPackets('n3', null);
-      await waitForSlowMembers(cluster, [], 20_000);
-      await cluster.advance(1000);
-      expect(verdicts).to.deep.equal([
-        [undefined, true],
-        [termOf(cluster), true],
-      ]);
-    });
   });
 
   it('outlasts the death of a fast member, and then ends when the slow member recovers', async () => {

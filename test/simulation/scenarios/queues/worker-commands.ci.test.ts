@@ -39,7 +39,7 @@ describe("a worker's commands", () => {
     return { client, ended, stop: () => stop.abort() };
   };
   const failureCounts = async () => {
-    const { value } = await cluster.result(producer.read('queue.look', ['', 9, 0, 100], { queue: 'jobs' }));
+    const { value } = await cluster.result(producer.read('queue.peek', ['', 9, 0, 100], { queue: 'jobs' }));
     return (value as unknown[][]).map(([, , , , failures]) => failures);
   };
 

@@ -29,7 +29,7 @@ describe('jobs after worker crashes and downtime', () => {
   afterEach(() => cluster.closeWorkers());
 
   const peekJobs = async (state: '' | 'dead') => {
-    const { value } = await cluster.result(producer.read('queue.look', [state, 9, 0, 100], { queue: 'jobs' }));
+    const { value } = await cluster.result(producer.read('queue.peek', [state, 9, 0, 100], { queue: 'jobs' }));
     return (value as unknown[][]).map(([, is, , deliveries, failures]) => ({ is, deliveries, failures }));
   };
 

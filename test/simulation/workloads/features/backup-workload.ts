@@ -143,7 +143,6 @@ export class BackupWorkload implements ClientWorkload {
       client,
       'record a backup',
       (options) => client.command('backup.done', [Math.floor(cluster.wallTime)], options),
-      { allowed: ['UNKNOWN_COMMAND'] },
     );
     this.#isBackupRecorded ||= code === 'ok';
   }

@@ -56,7 +56,7 @@ export class FeatureContext {
     { timeout_ms = this.dice.pick([300, 3000, 3000, 20_000]), wait_ms = 0, allowed = [] }: FeatureCallLimits = {},
   ): Promise<FeatureCallOutcome<T>> {
     // A new leader rejects newer operations until it has learned that all members support them.
-    const allowedErrors = new Set(['UNKNOWN_COMMAND', ...allowed]);
+    const allowedErrors = new Set(allowed);
     const spec = {
       description,
       durationMax_ms: timeout_ms + wait_ms,

@@ -1,6 +1,5 @@
 /** Workload of code under `withLock()`, `election.run()` and message groups, whose clients close while it runs. */
 import { decodeEntry } from '../../../../node/engine/log-entries.js';
-import { RULES_V9 } from '../../../../node/engine/rules.js';
 import type { Cluster, Lock, LockContext, Task } from '../../../../protocol/client/types.js';
 import { type CallChecker, SLOWEST_CLOCK_RATE } from '../../checkers/call-checker.js';
 import { InvariantViolation } from '../../checkers/invariant-violation.js';
@@ -59,12 +58,11 @@ export class GuardWorkload implements ClientWorkload {
   /** The first violation. The library would catch one that is thrown in a guarded function. */
   #violation: InvariantViolation | undefined;
 
-  constructor(context: FeatureContext, { ttl_ms, olderNodes = [] }: SeedConfig) {
+  constructor(context: FeatureContext, { ttl_ms }: SeedConfig) {
     this.#context = context;
     this.calls = context.calls;
     this.#ttl_ms = ttl_ms;
     this.#usesMinHolds = context.dice.happens(0.3);
-    for (const id of olderNodes) context.cluster.machine(id).entriesVersion = RULES_V9;
   }
 
   async runRandomAction(client: Cluster): Promise<unknown> {

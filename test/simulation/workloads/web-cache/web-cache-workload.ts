@@ -8,7 +8,6 @@ import type { Replica } from '../../../../node/replication/replicas/replica.js';
 import type { CallOptions, Cluster } from '../../../../protocol/client/types.js';
 import { decode } from '../../../../protocol/encoding/codec.js';
 import { OPERATIONS, type ResultOf } from '../../../../protocol/schema/operations.js';
-import { OLDEST_PEER_ENTRY_VERSION } from '../../../../protocol/wire/version-floor.js';
 import { ANY_VALUE, type VersionedValue } from '../../checkers/history/versioned-key.js';
 import type { SimulatedCluster } from '../../cluster/cluster.js';
 import type { Dice, SeedConfig } from '../../seeds/seed-config.js';
@@ -47,7 +46,6 @@ export class WebCacheWorkload extends CacheWorkload {
     this.#keys = config.caches.keys;
     this.#loads = new LoadWorkload(context, config, (client) => this.killClient(client));
     this.#stores = config.usesDefaultDurability ? new StoreWorkload(context) : undefined;
-    for (const id of config.olderNodes ?? []) cluster.machine(id).entriesVersion = OLDEST_PEER_ENTRY_VERSION;
     cluster.usesTextbookCache = (client) => {
       if (dice.happens(RELEASED_CLIENT_SHARE)) this.#releasedClients.add(client);
       return this.#releasedClients.has(client);

@@ -92,7 +92,6 @@ async function compactInTurn(nodes: readonly string[], purge: boolean, call: Com
   return rows;
 }
 
-const OUTDATED_NODE_MESSAGE = 'the release of this node cannot erase deleted jobs and keys: upgrade it, then retry';
 const LOST_NODE_MESSAGE =
   'the node stopped responding or restarted, so it may not be compacted. Its data is safe: check its log, then retry';
 
@@ -113,7 +112,7 @@ async function compactNode(node: string, purge: boolean, call: CommandCall): Pro
       );
       await call.awaitOrCancel(sleep(POLL_INTERVAL_MS), false);
     }
-    return state !== null && purge && state.erases === undefined ? { ...state, error: OUTDATED_NODE_MESSAGE } : state;
+    return state;
   } catch (error) {
     if (!isNodeUnreachable(error)) throw error;
     return state === null ? 'the node cannot be reached: retry when it is up' : null;

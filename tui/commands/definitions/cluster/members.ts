@@ -41,7 +41,8 @@ export async function removeNode(node: string, force: boolean, call: CommandCall
       await call.awaitOrCancel(supervisor.control('kill', node), false);
     // The removal loses only files that the operator was told about, also if the node goes down later.
     const keepsFiles = lastCopies === 0;
-    await withRemovalError(node, markAsLeaving(node, keepsFiles, cluster, call));
+    const options = call.callOptions(undefined);
+    await withRemovalError(node, cluster.command('member.leave', keepsFiles ? [node, true] : [node], options));
     moved = await awaitRemoval({ node, keepsFiles }, moved, call);
   } else if (localNode === undefined) {
     // The node is not a member. Send the command anyway, so that the cluster returns the error.
@@ -55,17 +56,6 @@ export async function removeNode(node: string, force: boolean, call: CommandCall
   const lossWarning = advice`${pluralize(lastCopies, 'file')} had no other copy than on ${node}: see ${suggest('lost')}, and keep any data that is left of ${node}`;
   const notes = [...(lastCopies > 0 ? [lossWarning] : []), ...keyWarning];
   return { result: { node, state: 'removed', moved, lost_files: lastCopies }, ...(notes.length > 0 && { notes }) };
-}
-
-async function markAsLeaving(node: string, keepsFiles: boolean, cluster: Cluster, call: CommandCall): Promise<void> {
-  const options = call.callOptions(undefined);
-  try {
-    await cluster.command('member.leave', keepsFiles ? [node, true] : [node], options);
-  } catch (error) {
-    // Nodes of 0.9.0 reject `keep_files` while a member that last ran an older release is down. It must be removable.
-    if (!keepsFiles || !isUnknownCommand(error)) throw error;
-    await cluster.command('member.leave', [node], options);
-  }
 }
 
 export async function describeForcedRemoval(node: string, call: CommandCall): Promise<string | null> {

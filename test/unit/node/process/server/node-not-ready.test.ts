@@ -48,13 +48,8 @@ describe('a node that has just started', () => {
 
   it('rejects chunk requests until it has caught up, so that clients try another node', () => {
     const catchingUp = new ConcordError('NO_LEADER', 'n1 is catching up');
-    expect([respondTo(CHUNK_READ, catchingUp), respondTo(CHUNK_READ, null)]).to.deep.equal(['NO_LEADER', 'served']);
-    // A chunk write gets TOO_FEW_COPIES, because after NO_LEADER a client of 0.9.0 would send the chunk to the same
-    // node again.
-    expect([respondTo(CHUNK_WRITE, catchingUp), respondTo(CHUNK_WRITE, null)]).to.deep.equal([
-      'TOO_FEW_COPIES',
-      'served',
-    ]);
+    for (const request of [CHUNK_READ, CHUNK_WRITE])
+      expect([respondTo(request, catchingUp), respondTo(request, null)]).to.deep.equal(['NO_LEADER', 'served']);
   });
 
   it('does not redirect a queue to another shard until its own state is loaded', () => {
