@@ -1,6 +1,5 @@
 /** The `name:value` features that members exchange in `hello` and `welcome`. Every release ignores unknown names. */
 import { ownValue } from '../../protocol/util/records.js';
-import { OLDEST_PEER_ENTRY_VERSION } from '../../protocol/wire/version-floor.js';
 import { NEWEST_ENTRY_VERSION } from '../raft/entry-batch.js';
 import type { Identity } from '../storage/identity.js';
 import { entryVersionOf, findOutdatedMember, type VersionSources } from './entry-versions.js';

@@ -2,7 +2,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { RoundTrip } from '../../protocol/schema/node-state.js';
 import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
-import { RULES_V10 } from '../engine/rules.js';
 import type { Environment } from '../environment/environment.js';
 import type { MemberFeatures } from './features.js';
 import {

@@ -24,13 +24,11 @@ const everything = (value: unknown) => value;
 /** What a native client would misread. It reports the reference of a result as a result error, which BullMQ ignores. */
 const MISREAD_PARTS: { readonly [N in OperationName]?: (value: ResultOf<N>) => unknown } = {
   'queue.peek': everything,
-  'queue.look': everything,
   'queue.lookup': everything,
   'bullmq.job': everything,
   'bullmq.children': everything,
   'queue.get': bodyOf,
   'queue.jobs': (page) => fromPairs(page).jobs?.map(bodyOf),
-  'queue.completed': ([rows]) => rows.map(bodyOf),
 };
 
 /** Has the reply to a request screened, if that request reads a queue for a client that needs it. */

@@ -29,7 +29,7 @@ import { listQueues } from './queues/queue-listing.js';
 import type { FlowJob, FlowResult, Queue, QueueSummary } from './queues/types.js';
 import type { WorkerHooks } from './queues/workers/in-flight-messages.js';
 import { checkFunction, checkName, describeValue, throwInvalid, tryAsync } from './session/arguments.js';
-import type { CommandPolicy, WaitListeners } from './session/calls/call.js';
+import type { CommandPolicy } from './session/calls/call.js';
 import { copyArgument } from './session/calls/request-body.js';
 import { fullResponse } from './session/calls/results.js';
 import { type ClientSettings, ClusterConnection } from './session/connection.js';
@@ -55,6 +55,12 @@ import type { Cluster } from './types.js';
 
 /** An explicit undefined, such as that of an unset environment variable, must not select the default queue. */
 const queueNameOf = (args: readonly unknown[]) => (args.length === 0 ? DEFAULT_QUEUE : (args[0] as string));
+
+/** @throws ConcordError INVALID */
+function checkKind(name: OperationName, kind: 'command' | 'read'): void {
+  if (OPERATIONS[name]?.kind !== kind)
+    throwInvalid(`operation ${name} is not a ${kind}: call it with cluster.${kind === 'read' ? 'command' : 'read'}()`);
+}
 
 export class Client implements Cluster {
   readonly clientId: string;
@@ -183,14 +189,12 @@ export class Client implements Cluster {
     return this.#queues.targetOf(queueNameOf(args)).group;
   }
 
-  /** `isUrgent` and `listeners` are used by the BullMQ backend, and not part of the public `Cluster`. */
   command<N extends OperationName>(
     name: N,
     argument: ArgumentOf<N>,
     rawOptions?: OperationOptions,
-    ...rest: [isUrgent?: boolean, listeners?: WaitListeners | undefined]
-  ): Promise<CallResponse> {
-    const [isUrgent, listeners] = rest;
+    ...surplus: unknown[]
+  ): Promise<CallResponse<ResultOf<N>>> {
     if (name === 'session.open' || name === 'lane.void' || name === 'lane.confirm')
       return Promise.reject(
         new ConcordError(
@@ -199,34 +203,43 @@ export class Client implements Cluster {
         ),
       );
     return tryAsync(() => {
-      const options = CLUSTER_OPTIONS.command.check(
-        rawOptions,
-        typeof isUrgent === 'boolean' && rest.length === 2 ? [] : rest,
-      );
+      const options = CLUSTER_OPTIONS.command.check(rawOptions, surplus);
       const destination = this.#destinationOf(name, options?.key ?? options?.queue);
+      checkKind(name, 'command');
       // The caller can crash in the handler of a job, which counts as a failure only if the job's arrival is confirmed.
       const confirmsEagerly = name === 'queue.work' || name === 'bullmq.work';
-      // The BullMQ backend, which always passes `isUrgent`, never changes its buffers.
-      const copiesValues = isUrgent === undefined;
-      const policy = { isUnbatched: true, isUrgent: isUrgent ?? false, confirmsEagerly, copiesValues, ...listeners };
+      const toResult = fullResponse<ResultOf<N>>;
+      const policy = {
+        isUnbatched: true,
+        isUrgent: false,
+        confirmsEagerly,
+        copiesValues: true,
+        toResult,
+      };
+      // `queue.take` has the same argument and result, but keeps the message if the response is lost.
       const run = () =>
         name === 'queue.dequeue'
-          ? this.#connection.runAt(destination, 'queue.take', copyArgument(argument) as [number], options, fullResponse)
-          : this.#connection.runAt(destination, name, argument, options, fullResponse, policy);
+          ? this.#connection.request(destination, 'queue.take' as N, copyArgument(argument), options, { toResult })
+          : this.#connection.request(destination, name, argument, options, policy);
       return this.#reportOutages(name, destination, options, run);
     });
   }
 
-  /** Like `command`, with the caller's own policy. Used by the HTTP gateway, and not part of the public `Cluster`. */
-  async request<N extends OperationName>(
+  /**
+   * Runs a command or a read with the caller's own policy. Used by the HTTP gateway and the BullMQ backend, and not part
+   * of the public `Cluster`.
+   */
+  request<N extends OperationName>(
     name: N,
     argument: ArgumentOf<N>,
     options: OperationOptions,
-    policy?: CommandPolicy,
+    policy?: CommandPolicy<ResultOf<N>>,
   ): Promise<ResultOf<N>> {
-    const destination = this.#destinationOf(name, options.queue);
-    const run = () => this.#connection.compatibility.request(destination, name, argument, options, policy);
-    return await this.#reportOutages(name, destination, options, run);
+    return tryAsync(() => {
+      const destination = this.#destinationOf(name, options.queue);
+      const run = () => this.#connection.request(destination, name, argument, options, policy);
+      return this.#reportOutages(name, destination, options, run);
+    });
   }
 
   /** Resolves a body or result of a raw response (see `Downloads.load`). Not part of the public `Cluster`. */
@@ -249,14 +262,15 @@ export class Client implements Cluster {
     argument: ArgumentOf<N>,
     rawOptions?: OperationOptions,
     ...surplus: unknown[]
-  ): Promise<CallResponse> {
+  ): Promise<CallResponse<ResultOf<N>>> {
     return tryAsync(() => {
       const options = CLUSTER_OPTIONS.read.check(rawOptions, surplus);
       const { key, queue, group } = options ?? {};
       if (group !== undefined && !this.groups.includes(group))
         throwInvalid(`unknown Raft group ${describeValue(group)}`);
       const destination = group === undefined ? this.#destinationOf(name, key ?? queue) : { group, name: '' };
-      return this.#connection.readAt(destination, name, argument, options, fullResponse);
+      checkKind(name, 'read');
+      return this.#connection.request(destination, name, argument, options, { toResult: fullResponse });
     });
   }
 

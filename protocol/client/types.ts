@@ -1,6 +1,6 @@
 /** The public types of a cluster connection. Queues, locks, the cache and files have their own `types.ts`. */
 import type { Env } from '../platform/env.js';
-import type { ArgumentOf, OperationName } from '../schema/operations.js';
+import type { ArgumentOf, OperationName, ResultOf } from '../schema/operations.js';
 import type { Cache, CacheOptions, NearCache, NearCacheOptions } from './cache/types.js';
 import type { Files } from './files/types.js';
 import type { KeepaliveThread } from './keepalive/renewer.js';
@@ -155,13 +155,21 @@ export interface Cluster extends AsyncDisposable {
    * `command('sem.set', ['uploads', 4])`. This is a low-level call for operations that have no method of their own.
    * @throws ConcordError with the operation's error code
    */
-  command<N extends OperationName>(name: N, argument: ArgumentOf<N>, options?: OperationOptions): Promise<CallResponse>;
+  command<N extends OperationName>(
+    name: N,
+    argument: ArgumentOf<N>,
+    options?: OperationOptions,
+  ): Promise<CallResponse<ResultOf<N>>>;
   /**
    * Runs a read-only operation of the wire protocol, for example `read('member.list', [])`. The read is linearizable.
    * This is a low-level call for operations that have no method of their own.
    * @throws ConcordError with the operation's error code
    */
-  read<N extends OperationName>(name: N, argument: ArgumentOf<N>, options?: OperationOptions): Promise<CallResponse>;
+  read<N extends OperationName>(
+    name: N,
+    argument: ArgumentOf<N>,
+    options?: OperationOptions,
+  ): Promise<CallResponse<ResultOf<N>>>;
   /**
    * Sends an admin request to one node, which the `node` option selects. `word` names the request, such as `status`,
    * `log`, `transfer`, `sessions`, `metrics`, `ring` or a fault injection request.

@@ -192,7 +192,7 @@ async function findNodeWithRole(control: Cluster, key: string, role: CacheFault[
     if (role === 'sharer' && sharer !== undefined) return sharer.node;
     if (role === 'backup' && owner !== undefined && owner.backup > 0) {
       const { value } = await control.read('session.list', []);
-      const session = (value as (readonly [number, string])[]).find(([id]) => id === owner.backup);
+      const session = value.find(([id]) => id === owner.backup);
       if (session?.[1].startsWith('cache:')) return session[1].slice('cache:'.length);
     }
   }

@@ -120,7 +120,7 @@ export async function runMembershipSoak(
 async function isPlacementSettled(control: Cluster, members: readonly string[]): Promise<boolean> {
   await sleep(POLL_INTERVAL_MS);
   const { value } = await control.read('member.list', []);
-  const current = (value as [string, string, string, string][]).filter(([, , , state]) => state !== 'removed');
+  const current = value.filter(([, , , state]) => state !== 'removed');
   if (current.map(([id]) => id).join() !== members.join()) return false;
   const rows = await readShardMap(control);
   const used = new Set(rows.flatMap(([, replicas]) => replicas));

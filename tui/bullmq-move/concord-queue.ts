@@ -142,7 +142,7 @@ export class ConcordQueue implements QueueEnd {
   }
 
   async read<N extends OperationName>(name: N, argument: ArgumentOf<N>, queue = this.label): Promise<ResultOf<N>> {
-    return (await this.server.cluster.read(name, argument, { ...CALL_OPTIONS, queue })).value as ResultOf<N>;
+    return (await this.server.cluster.read(name, argument, { ...CALL_OPTIONS, queue })).value;
   }
 
   async command<N extends OperationName>(
@@ -151,6 +151,6 @@ export class ConcordQueue implements QueueEnd {
     options = CALL_OPTIONS,
   ): Promise<ResultOf<N>> {
     const { value } = await this.server.cluster.command(name, argument, { ...options, queue: this.label });
-    return value as ResultOf<N>;
+    return value;
   }
 }

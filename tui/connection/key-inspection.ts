@@ -1,7 +1,6 @@
 /** Finds out whether keys are evictable or being loaded, for commands and the browser. */
 import type { CallOptions, Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
-import type { ResultOf } from '../../protocol/schema/operations.js';
 import type { ReportedCacheLine } from '../../protocol/schema/services/cache.js';
 import { KEY_INSPECTION, LOAD_SERVICE } from '../../protocol/schema/services/loads.js';
 import { getOrInsert } from '../../protocol/util/maps.js';
@@ -34,7 +33,7 @@ export async function inspectKeys(
       const page = names.slice(start, start + KEYS_PER_QUERY);
       const receipt = await tryQuery(cluster.read('line.inspect', [page], { ...options, group }));
       if (receipt === undefined) return;
-      for (const [i, row] of (receipt.value as ResultOf<'line.inspect'>).entries()) {
+      for (const [i, row] of receipt.value.entries()) {
         const { evictable, loader: session, since_ms, waiting } = KEY_INSPECTION.toFields(row);
         const client = session === 0 ? '' : ((await tryQuery(fetchClientName(cluster, session, options))) ?? '');
         const load = session === 0 ? null : toLoadField({ client, session, since_ms, waiting });

@@ -51,8 +51,7 @@ export class Leases {
       const argument = LEASE_RELEASE_PARAMS.toTuple({ lock, id: hash(secret), number, unused: min_hold_ms > 0 });
       this.#client.request('lease.release', argument, {}, ACK_POLICY).catch(() => {});
     };
-    const onLateResult = ({ value }: CallResponse) => {
-      const result = value as ResultOf<'lease.acquire'>;
+    const onLateResult = ({ value: result }: CallResponse<ResultOf<'lease.acquire'>>) => {
       if (result === null) releaseGrant();
       else if (!isRetryable) releaseLease(result);
     };

@@ -4,7 +4,6 @@
  */
 import type { RoundTrip } from '../../../protocol/schema/node-state.js';
 import { OPERATIONS } from '../../../protocol/schema/operations.js';
-import { RULES_V10 } from '../../engine/rules.js';
 import type { Environment } from '../../environment/environment.js';
 import type { NodeFiles } from '../../files/node-files.js';
 import type { InternalClient } from '../../network/internal-client.js';

@@ -188,7 +188,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
     },
     'queue.settings': withQueueName((_, queue, now) => encodeResult(this.lifecycle.settings.list(queue, now))),
     'queue.size': withQueueName((_, queue) => result(writeInteger(this.#messages.find(queue)?.readyCount ?? 0))),
-    // Before `RULES_V4`, `delayed` includes blocked messages. This error makes the client fall back to `queue.look`.
+    // Before `RULES_V4`, `delayed` includes blocked messages.
     'queue.peek': withQueueName((argument, queue, now) =>
       now.rulesVersion < RULES_V4
         ? rejection('UNKNOWN_COMMAND')

@@ -10,11 +10,11 @@ import type {
   Status,
 } from '@bull-board/api/typings/app';
 import type { ConcordError } from '../../errors.js';
-import type { ArgumentOf, ResultOf } from '../../schema/operations.js';
+import type { ArgumentOf } from '../../schema/operations.js';
 import { fromPairs, toPairs } from '../../schema/primitives/named-values.js';
 import type { JobState } from '../../schema/services/queues/job-admin.js';
 import { decodeBullMQJob, encodeBullMQJob } from '../admin/bullmq-codec.js';
-import { isBullMQQueue, unlessCode } from '../admin/bullmq-detection.js';
+import { isBullMQQueue } from '../admin/bullmq-detection.js';
 import type { JobInfo } from '../queues/job-types.js';
 import type { Queue } from '../queues/types.js';
 import { NO_DOWNLOADS } from '../session/chunked/download-gate.js';
@@ -294,7 +294,7 @@ export class ConcordBoardAdapter extends BaseAdapter {
       brief: true,
     });
     const page = await cluster.read('queue.jobs', selection, { queue: name });
-    const { jobs = [] } = fromPairs(page.value as ResultOf<'queue.jobs'>);
+    const { jobs = [] } = fromPairs(page.value);
     return await this.#load(
       state,
       jobs.map(([id]) => id),

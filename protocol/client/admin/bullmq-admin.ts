@@ -84,7 +84,7 @@ export class BullMQAdmin {
     if (job?.state !== 'completed' || job.resultError === undefined) return job && decodeBullMQJob(job);
     // The native read omits a result of more than 64 KiB.
     const { value } = await this.#cluster.read('bullmq.job', [id, ['result']], { ...options, queue: this.#name });
-    const { parts } = fromPairs(value as ResultOf<'bullmq.job'>);
+    const { parts } = fromPairs(value);
     const { value: result } = decodeResult(parts?.[0] ?? null);
     const { resultError: _, ...fields } = job;
     return decodeBullMQJob(result === undefined ? job : { ...fields, result });
@@ -240,7 +240,7 @@ export class BullMQAdmin {
   }
 
   async #command<N extends OperationName>(name: N, argument: ArgumentOf<N>, options: CallOptions) {
-    return (await this.#cluster.command(name, argument, { ...options, queue: this.#name })).value as ResultOf<N>;
+    return (await this.#cluster.command(name, argument, { ...options, queue: this.#name })).value;
   }
 
   async #change(id: number, action: ArgumentOf<'bullmq.change'>[1], fields: ChangeFields, options: CallOptions) {

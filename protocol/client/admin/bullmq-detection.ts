@@ -1,6 +1,5 @@
 /** Distinguishes BullMQ's queues from native queues, whose names can also start with a tag in braces. */
 import { ConcordError, type ErrorCode } from '../../errors.js';
-import type { ResultOf } from '../../schema/operations.js';
 import { COORDINATION_GROUP } from '../../schema/routing.js';
 import { bullMQKeyOf, parseBullMQQueue } from '../../schema/services/queues/bullmq-format.js';
 import type { CallOptions, Cluster } from '../types.js';
@@ -32,7 +31,7 @@ export async function isBullMQQueue(cluster: Cluster, name: string, callOptions:
   const key = bullMQKeyOf(name, 'meta');
   const read = cluster.read('line.keys', [key, '', 1], { ...options, group: cluster.groupOf(name) });
   const rows = (await unlessCode(read, 'FORBIDDEN', 'INVALID'))?.value ?? [];
-  return (rows as ResultOf<'line.keys'>).some(([found, hasValue]) => found === key && hasValue !== false);
+  return rows.some(([found, hasValue]) => found === key && hasValue !== false);
 }
 
 /**

@@ -29,7 +29,7 @@ export async function listMembers(
 ): Promise<Listing<ResultOf<'member.list'>>> {
   try {
     const response = await cluster.read('member.list', [], options);
-    return { rows: response.value as ResultOf<'member.list'>, response };
+    return { rows: response.value, response };
   } catch (error) {
     if (!(error instanceof ConcordError) || error.code !== 'TOO_BIG') throw error;
     return await readPages('', (cursor) => cluster.read('member.page', [cursor, LIMITS.member_names_max], options));
@@ -39,13 +39,13 @@ export async function listMembers(
 /** Reads all pages of a list. `readPage` returns `[rows, hasMore]`. Each row starts with its name, the page cursor. */
 async function readPages<Row extends readonly [string, ...unknown[]]>(
   after: string,
-  readPage: (after: string) => Promise<CallResponse>,
+  readPage: (after: string) => Promise<CallResponse<readonly [readonly Row[], boolean]>>,
 ): Promise<Listing<Row[]>> {
   const rows: Row[] = [];
   for (;;) {
     const [cursor = after] = rows.at(-1) ?? [];
     const response = await readPage(cursor);
-    const [page, hasMore] = response.value as [Row[], boolean];
+    const [page, hasMore] = response.value;
     rows.push(...page);
     if (!hasMore) return { rows, response };
   }

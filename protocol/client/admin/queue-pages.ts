@@ -1,5 +1,3 @@
-/** Reads one shard's queues a page at a time, for listings that must survive an unavailable shard. */
-import type { ResultOf } from '../../schema/operations.js';
 import { RESTORING_PAUSE_MS } from '../../schema/services/queues/queue-core.js';
 import { fromPositional } from '../../schema/services/queues/queue-settings.js';
 import type { CallOptions, Cluster } from '../types.js';
@@ -18,7 +16,7 @@ export async function readQueuePage(
   options: CallOptions,
 ) {
   const { value } = await cluster.read('queue.list', [glob, after, n], { ...options, group });
-  return (value as ResultOf<'queue.list'>).map((row) => {
+  return value.map((row) => {
     const [name, ready, delayed, taken, dead, oldest_ms, workers, settings, blocked = 0, limits] = row;
     const [rate = 0, rate_period_ms = 0, group_rate = 0, group_rate_period_ms = 0, paused_ms = 0] = limits ?? [];
     const isRestoring = paused_ms === RESTORING_PAUSE_MS;

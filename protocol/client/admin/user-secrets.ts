@@ -10,7 +10,7 @@ export async function addSecret(
   { user, text, authorityId }: Secret,
   replaces = false,
   options?: CallOptions,
-): Promise<CallResponse> {
+): Promise<CallResponse<ResultOf<'user.set'>>> {
   const secret = { name: user, hash: hashSecret(text), authority: authorityId, replaces };
   return await cluster.command('user.secret', ADD_SECRET_PARAMS.toTuple(secret), options);
 }
@@ -25,7 +25,7 @@ export async function listSecrets(cluster: Cluster, options?: CallOptions): Prom
   for (;;) {
     const [after = ''] = users.at(-1) ?? [];
     const { value } = await cluster.read('user.authorities', [after, USER_SERVICE.limits.user_rows_max.value], options);
-    const [rows, hasMore] = value as ResultOf<'user.authorities'>;
+    const [rows, hasMore] = value;
     for (const [user, ids] of rows) users.push([user, ids.map((id) => id && Buffer.from(id).toString('hex'))]);
     if (!hasMore) return { users };
   }

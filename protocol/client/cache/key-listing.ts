@@ -6,7 +6,6 @@ import type { ArgumentOf, ResultOf } from '../../schema/operations.js';
 import { allGroupNames, COORDINATION_GROUP } from '../../schema/routing.js';
 import { CACHE_SERVICE } from '../../schema/services/cache.js';
 import { checkFlag, checkOptions, describeValue, throwInvalid } from '../session/arguments.js';
-import { responseValue } from '../session/calls/results.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { KeysOptions } from './types.js';
 
@@ -48,7 +47,7 @@ export async function* listKeys(
     const argument: ArgumentOf<'line.keys'> = listsUnknown
       ? [prefix, cursor, KEYS_PER_PAGE, true]
       : [prefix, cursor, KEYS_PER_PAGE];
-    return connection.readAt({ group, name: '' }, 'line.keys', argument, options, responseValue<KeyPage>);
+    return connection.request({ group, name: '' }, 'line.keys', argument, options);
   }
   async function* listShardKeys(group: string): AsyncGenerator<string, void, undefined> {
     for (let cursor = after; ;) {

@@ -6,10 +6,8 @@
 import { isDeepStrictEqual } from 'node:util';
 import { decodeCacheValue, encodeCacheValue } from '../../coherence/wire.js';
 import { ConcordError } from '../../errors.js';
-import type { ResultOf } from '../../schema/operations.js';
 import { COORDINATION_GROUP, type RequestDestination } from '../../schema/routing.js';
 import { LINE_STATUS } from '../../schema/services/cache.js';
-import { responseValue } from '../session/calls/results.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { LongRunningCall } from '../session/long-running-calls.js';
 import { withoutSignal } from '../session/option-names.js';
@@ -113,13 +111,7 @@ export class Registration<T> implements KeyRegistration<T> {
     const { session } = this.#connection;
     const [sessionId, version] = [session.info.id, this.#version];
     try {
-      const line = await this.#connection.readAt(
-        this.#target.shard,
-        'line.find',
-        [],
-        undefined,
-        responseValue<ResultOf<'line.find'>>,
-      );
+      const line = await this.#connection.request(this.#target.shard, 'line.find', [], undefined);
       const bytes = line === null ? 0 : LINE_STATUS.toFields(line).bytes;
       // The version cannot match a missing key, so this write only shows whether the user still has the permission.
       if (bytes === 0)

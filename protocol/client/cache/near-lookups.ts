@@ -9,7 +9,6 @@ import { ABSENT_LOOKUPS_MAX, type RecentRead, RecentReads } from '../../coherenc
 import type { ResultOf } from '../../schema/operations.js';
 import { routeOperation } from '../../schema/routing.js';
 import type { ResolvedOptions } from '../session/arguments.js';
-import { responseValue } from '../session/calls/results.js';
 import type { ClusterConnection } from '../session/connection.js';
 
 interface UncachedRead extends RecentRead {
@@ -62,7 +61,7 @@ export class NearLookups<R> {
         { hasEffect: false, responseKind: 'reply', group, prefersLeader: true },
         (correlation, deadline_ms) =>
           createLookup({ correlation, deadline_ms, key }, group, { no_value: !isVolatile, evicted_grant: 0 }),
-        responseValue<ResultOf<'line.lookup'>>,
+        ({ value }) => value as ResultOf<'line.lookup'>,
       )
       .then(onResult, () => done());
   }

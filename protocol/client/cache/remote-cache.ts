@@ -1,5 +1,6 @@
 /** Implements the calls of `cluster.cache()`, which go to the cache of one node or to the key's shard. */
 
+import type { ResultOf } from '../../schema/operations.js';
 import type { WriteCondition } from '../../coherence/cache-write.js';
 import {
   decodeCacheValue,
@@ -10,7 +11,7 @@ import {
 } from '../../coherence/wire.js';
 import { encode } from '../../encoding/codec.js';
 import { ConcordError } from '../../errors.js';
-import { type ArgumentOf, OPERATIONS, type ResultOf } from '../../schema/operations.js';
+import { type ArgumentOf, OPERATIONS } from '../../schema/operations.js';
 import { routeOperation } from '../../schema/routing.js';
 import { READ_FLAGS } from '../../schema/services/cache.js';
 import { INCREMENT_RESULT } from '../../schema/services/key-operations.js';
@@ -31,8 +32,9 @@ import {
 import { abandonedQueryError, toDefiniteError } from '../session/calls/call-errors.js';
 import type { QuerySpec } from '../session/calls/query.js';
 import { encodeRequestBody } from '../session/calls/request-body.js';
-import { fullResponse, responseValue, withOnReceipt } from '../session/calls/results.js';
+import { fullResponse, withOnReceipt } from '../session/calls/results.js';
 import type { ClusterConnection } from '../session/connection.js';
+import { startDeadline } from '../session/deadlines.js';
 import { createCallEncoder, takeItems } from '../session/input-limits.js';
 import type { OptionNames } from '../session/option-names.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
@@ -193,11 +195,10 @@ export class RemoteCache<T> implements CacheReads<T> {
     const options = CACHE_OPTIONS.ttl.check(rawOptions);
     const resolved = this.#connection.checkCall(options);
     this.flushIncrements();
-    const remainingOptions = this.#connection.compatibility.startDeadline(options);
-    const decode = responseValue<ResultOf<'line.ttl'>>;
+    const remainingOptions = startDeadline(this.#connection, options);
     let ttl_ms = this.#canLookUp(resolved) ? await this.#readTtlAtNode(key, resolved) : undefined;
     if (ttl_ms === undefined)
-      ttl_ms = await this.#connection.runAt(this.#shardFor(key), 'line.ttl', [], remainingOptions(), decode);
+      ttl_ms = await this.#connection.request(this.#shardFor(key), 'line.ttl', [], remainingOptions());
     return ttl_ms === null ? undefined : ttl_ms || Number.POSITIVE_INFINITY;
   }
 
@@ -211,7 +212,7 @@ export class RemoteCache<T> implements CacheReads<T> {
     const resolved = this.#connection.checkCall(CACHE_OPTIONS.expire.check(options));
     const { durability } = parseWriteOptions(options, fallback);
     const { value } = await this.#sendWrite(key, 'line.expire', [encodeNewExpiry(expire_ms)], durability, resolved);
-    const [version] = value as ResultOf<'line.expire'>;
+    const [version] = value;
     return version > 0;
   }
 
@@ -355,7 +356,7 @@ export class RemoteCache<T> implements CacheReads<T> {
   deleteEphemeralKeys(): void {
     const policy = { mustRun: true, runsWhileClosing: true };
     const unbind = async (group: string) => {
-      while (await this.#connection.runAt({ group, name: '' }, 'line.unbind', [], undefined, responseValue, policy));
+      while (await this.#connection.request({ group, name: '' }, 'line.unbind', [], undefined, policy));
     };
     for (const group of this.#groupsWithEphemeralKeys) unbind(group).catch(() => {});
   }
@@ -413,7 +414,7 @@ export class RemoteCache<T> implements CacheReads<T> {
   ): Promise<Counter> {
     const change = OPERATIONS['line.increment'].argument.toTuple({ by, expire_ms, evictable });
     const response = await this.#sendWrite(key, 'line.increment', change, durability, resolved);
-    const { value, ttl_ms } = INCREMENT_RESULT.toFields(response.value as ResultOf<'line.increment'>);
+    const { value, ttl_ms } = INCREMENT_RESULT.toFields(response.value);
     return { value, ttl_ms: ttl_ms || Number.POSITIVE_INFINITY };
   }
 
@@ -437,7 +438,9 @@ export class RemoteCache<T> implements CacheReads<T> {
   #read(key: string, resolved: ResolvedOptions, flags: number): Promise<CallResponse> {
     this.flushIncrements();
     const readThroughLog = (options: ResolvedOptions) =>
-      this.#connection.runAt(this.#shardFor(key), 'line.read', [], toCallOptions(options), fullResponse);
+      this.#connection.request(this.#shardFor(key), 'line.read', [], toCallOptions(options), {
+        toResult: fullResponse,
+      });
     // A fenced read goes through the Raft log, because only a log entry can make the shard reject older tokens later.
     if (resolved.fence !== '') return readThroughLog(resolved);
     return this.#withLogFallback(
@@ -507,16 +510,17 @@ export class RemoteCache<T> implements CacheReads<T> {
     change: ArgumentOf<N>,
     durability: Durability,
     resolved: ResolvedOptions,
-  ): Promise<CallResponse> {
+  ): Promise<CallResponse<ResultOf<N>>> {
     const writeThroughLog = (options: ResolvedOptions) => this.#writeThroughLog(key, name, change, options);
     if (durability === 'quorum' || resolved.fence !== '') return writeThroughLog(resolved);
     this.flushIncrements();
-    const body = isUnnamedWrite(name) ? encodeRequestBody(name, 'command', change) : encode([name, change]);
+    const body = isUnnamedWrite(name) ? encodeRequestBody(name, change) : encode([name, change]);
+    // A node's cache responds to `cache_write` with the operation's result, and can append the line's state.
     return this.#withLogFallback(
       resolved,
       (isFinal) => this.#writeInMemory(key, body, resolved, isFinal),
       writeThroughLog,
-    );
+    ) as Promise<CallResponse<ResultOf<N>>>;
   }
 
   #writeThroughLog<N extends WriteOperationName | 'line.bind'>(
@@ -524,11 +528,11 @@ export class RemoteCache<T> implements CacheReads<T> {
     name: N,
     change: ArgumentOf<N>,
     resolved: ResolvedOptions,
-  ): Promise<CallResponse> {
+  ): Promise<CallResponse<ResultOf<N>>> {
     this.flushIncrements();
     const shard = this.#shardFor(key);
     if (name === 'line.bind') this.#groupsWithEphemeralKeys.add(shard.group);
-    return this.#connection.runAt(shard, name, change, toCallOptions(resolved), fullResponse);
+    return this.#connection.request(shard, name, change, toCallOptions(resolved), { toResult: fullResponse });
   }
 
   #createUpdateTarget(key: string, durability: Durability): UpdateTarget {

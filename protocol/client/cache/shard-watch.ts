@@ -3,7 +3,6 @@ import { ConcordError } from '../../errors.js';
 import type { ResultOf } from '../../schema/operations.js';
 import type { RequestDestination } from '../../schema/routing.js';
 import { WATCH_CURSOR, type WatchCursor, type WatchedKeyRow } from '../../schema/services/watches.js';
-import { fullResponse } from '../session/calls/results.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { isPermanent, type LongRunningCall } from '../session/long-running-calls.js';
 import { Retrier } from '../session/retrier.js';
@@ -109,16 +108,14 @@ export class ShardWatch {
     // The end of the session ends the watch. A closing client rejects the command if it ends its session now.
     if (connection.session.info.state === 'ended') return;
     const policy = { mustRun: true, runsWhileClosing: connection.sessionKeeper.isKept };
-    connection
-      .runAt(this.#destination, 'watch.close', [this.#target.id], undefined, fullResponse, policy)
-      .catch(() => {});
+    connection.request(this.#destination, 'watch.close', [this.#target.id], undefined, policy).catch(() => {});
   }
 
   #register(): void {
     const { id, name, isPrefix } = this.#target;
     const { timeout_ms } = this.#owner;
     this.#isOpenInFlight = true;
-    this.#connection.runAt(this.#destination, 'watch.open', [id, name, isPrefix], { timeout_ms }, fullResponse).then(
+    this.#connection.request(this.#destination, 'watch.open', [id, name, isPrefix], { timeout_ms }).then(
       () => this.#onOpenEnded(undefined),
       (error: ConcordError) => this.#onOpenEnded(error),
     );

@@ -14,7 +14,6 @@ import { attempt } from '../../util/thrown-value.js';
 import { onAbort } from '../session/abort.js';
 import { TIMEOUT_MS_MAX } from '../session/arguments.js';
 import { callError, toDefiniteError } from '../session/calls/call-errors.js';
-import { responseValue } from '../session/calls/results.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { isPermanent } from '../session/long-running-calls.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
@@ -141,13 +140,9 @@ export class SharedLoad {
     const { shard, load_timeout_ms, waits, route } = this.#target;
     // Each member has its own deadline, and the last one to leave cancels the command.
     const options = { ...route, timeout_ms: TIMEOUT_MS_MAX, signal: this.#abort.signal };
-    const decode = responseValue<ResultOf<'line.load'>>;
-    const onLateResult = (response: CallResponse) => {
-      const [_verdict, lease] = decode(response);
-      this.#abandon(lease);
-    };
+    const onLateResult = ({ value: [_verdict, lease] }: CallResponse<ResultOf<'line.load'>>) => this.#abandon(lease);
     try {
-      return await this.#connection.runAt(shard, 'line.load', [load_timeout_ms, waits], options, decode, {
+      return await this.#connection.request(shard, 'line.load', [load_timeout_ms, waits], options, {
         onLateResult,
       });
     } catch (error) {
@@ -182,16 +177,9 @@ export class SharedLoad {
   /** Returns true if the key has the value. A cache that is full or unavailable does not fail the calls. */
   async #store(lease: number, bytes: Buffer, { expire_ms, evictable }: LoadMember): Promise<boolean> {
     const { shard, route } = this.#target;
-    const decode = responseValue<ResultOf<'line.fill'>>;
     this.stage = 'storing';
     try {
-      const [version] = await this.#connection.runAt(
-        shard,
-        'line.fill',
-        [lease, bytes, expire_ms, evictable],
-        route,
-        decode,
-      );
+      const [version] = await this.#connection.request(shard, 'line.fill', [lease, bytes, expire_ms, evictable], route);
       return version > 0;
     } catch (thrown) {
       const error = thrown as ConcordError;
@@ -209,7 +197,7 @@ export class SharedLoad {
     const argument = failed ? ([lease, bypass, true] as const) : ([lease, bypass] as const);
     const policy = { mustRun: true, runsWhileClosing: this.#connection.sessionKeeper.isKept };
     this.#connection
-      .runAt(this.#target.shard, 'line.abandon', argument, undefined, responseValue, policy)
+      .request(this.#target.shard, 'line.abandon', argument, undefined, policy)
       // After an error, the lease ends at its time limit or with the session.
       .catch(() => {});
   }

@@ -48,26 +48,18 @@ export class FileCatalog {
   }
 
   async find(path: string, version: number, options: CallOptions): Promise<CatalogFileRow | undefined> {
-    const row = await this.#connection.readAt(
-      COORDINATION_DESTINATION,
-      'file.find',
-      [path, version],
-      options,
-      ({ value }) => operations['file.find'].result.check(value),
-    );
+    const row = await this.#connection.request(COORDINATION_DESTINATION, 'file.find', [path, version], options, {
+      toResult: ({ value }) => operations['file.find'].result.check(value),
+    });
     this.isKnownSupported = true;
     return row ?? undefined;
   }
 
   /** Finds a file version with its content type, metadata and dates, as far as the nodes' release has them. */
   async stat(path: string, version: number, options: CallOptions): Promise<DescribedFileRow | undefined> {
-    const found = await this.#connection.compatibility.call(
-      COORDINATION_DESTINATION,
-      'file.stat',
-      [path, version],
-      options,
-      ({ value }) => operations['file.stat'].result.check(value),
-    );
+    const found = await this.#connection.request(COORDINATION_DESTINATION, 'file.stat', [path, version], options, {
+      toResult: ({ value }) => operations['file.stat'].result.check(value),
+    });
     this.isKnownSupported = true;
     return found === null ? undefined : STAT_RESULT.toFields(found);
   }
@@ -112,8 +104,10 @@ export class FileCatalog {
     const decode = ({ value }: CallResponse) => decodeFileVersion(value);
     const version = await this.#chunkClient().requests.run(callOptions, options, (options) =>
       description === undefined
-        ? this.#connection.runAtCoordination('file.put', file, options, decode)
-        : this.#connection.runAtCoordination('file.describe', [file, description], options, decode),
+        ? this.#connection.request(COORDINATION_DESTINATION, 'file.put', file, options, { toResult: decode })
+        : this.#connection.request(COORDINATION_DESTINATION, 'file.describe', [file, description], options, {
+            toResult: decode,
+          }),
     );
     const hash = (sha256 ?? root).toString('hex');
     return { path, version, size, sha256: hash, on: [...nodes].sort(), missing: this.membersExcept(nodes) };

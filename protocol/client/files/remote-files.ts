@@ -214,12 +214,12 @@ export class RemoteFiles implements Files, ClientService {
     const { removed, ...options } = checkOptions(readOptions());
     const pageSize = limits.files_per_list_max.value;
     for (let after = options.after ?? ''; ;) {
-      const rows = await this.#connection.compatibility.call(
+      const rows = await this.#connection.request(
         COORDINATION_DESTINATION,
         'file.scan',
         [prefix, after, pageSize, checkFlag('removed', removed)],
         options,
-        ({ value }) => operations['file.scan'].result.check(value),
+        { toResult: ({ value }) => operations['file.scan'].result.check(value) },
       );
       for (const [[path, version, size, sha256, age_ms, on], dates] of rows) {
         after = path;
@@ -262,11 +262,15 @@ export class RemoteFiles implements Files, ClientService {
   async versions(path: string, rawOptions?: CallOptions, ...surplus: unknown[]): Promise<readonly FileVersion[]> {
     const options = FILE_OPTIONS.versions.check(rawOptions, surplus);
     this.#checkPathAndOptions(path, options);
-    return this.#connection.readAt(COORDINATION_DESTINATION, 'file.versions', [path], options, ({ value }) =>
-      operations['file.versions'].result
-        .check(value)
-        .map(([version, size, sha256, age_ms]) => ({ version, size, sha256: sha256?.toString('hex') ?? null, age_ms })),
-    );
+    return this.#connection.request(COORDINATION_DESTINATION, 'file.versions', [path], options, {
+      toResult: ({ value }) =>
+        operations['file.versions'].result.check(value).map(([version, size, sha256, age_ms]) => ({
+          version,
+          size,
+          sha256: sha256?.toString('hex') ?? null,
+          age_ms,
+        })),
+    });
   }
 
   async revert(path: string, version: number, rawOptions: CallOptions = {}, ...surplus: unknown[]): Promise<FileState> {
@@ -332,9 +336,9 @@ export class RemoteFiles implements Files, ClientService {
     argument: FieldValue<(typeof operations)[N]['argument']>,
     options: CallOptions,
   ): Promise<number> {
-    return this.#connection.runAtCoordination(name, argument as never, options, ({ value }) =>
-      decodeFileVersion(value),
-    );
+    return this.#connection.request(COORDINATION_DESTINATION, name, argument as never, options, {
+      toResult: ({ value }) => decodeFileVersion(value),
+    });
   }
 }
 

@@ -2,6 +2,7 @@
  * Transfers a small file's contents in one request. If a node rejects that request, the caller takes the general path,
  * which also waits for missing copies.
  */
+
 import { ConcordError, type ErrorCode } from '../../errors.js';
 import { COORDINATION_GROUP } from '../../schema/routing.js';
 import { FILE_SERVICE, FIND_RESULT, STAT_RESULT } from '../../schema/services/files.js';
@@ -10,6 +11,7 @@ import { explainOutage } from '../session/calls/call-errors.js';
 import { encodeRequestBody } from '../session/calls/request-body.js';
 import { type QueryKind, runQuery } from '../session/calls/run-query.js';
 import type { ClusterConnection } from '../session/connection.js';
+import { startDeadline } from '../session/deadlines.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
 import type { ChunkClient, DataRequest, FileCopies, StagedAppend } from './chunk-client.js';
 import { hashChunk, SMALL_BYTES_MAX } from './chunks.js';
@@ -62,8 +64,9 @@ export class SmallFiles {
     resolved: ResolvedOptions,
   ): Promise<FoundFile | undefined> {
     if (resolved.fence !== '') return this.#findFenced(path, version, options, resolved);
-    const { compatibility, timers } = this.#connection;
-    const remainingOptions = compatibility.startDeadline(options);
+    const connection = this.#connection;
+    const { timers } = connection;
+    const remainingOptions = startDeadline(connection, options);
     const deadline_ms = timers.now() + resolved.timeout_ms;
     const response = await this.#read(path, version, resolved)?.catch((error: unknown) => {
       if (!(error instanceof ConcordError) || timers.now() >= deadline_ms) throw error;
@@ -101,7 +104,7 @@ export class SmallFiles {
     const isConnected = this.#hasFileLink(options.node);
     if (!(isConnected || this.#fitsMainLinks(MAIN_LINK_READ_BYTES_MAX))) return undefined;
     const bytes_max = isConnected ? SMALL_BYTES_MAX : MAIN_LINK_READ_BYTES_MAX;
-    const body = encodeRequestBody('file.read', 'read', [path, version, bytes_max]);
+    const body = encodeRequestBody('file.read', [path, version, bytes_max]);
     const { number: operation } = operations['file.read'];
     const request: DataRequest = {
       direction: 'down',

@@ -2,7 +2,6 @@
 
 import { ConcordError } from '../../errors.js';
 import { bindContext } from '../../platform/async-context.js';
-import type { ResultOf } from '../../schema/operations.js';
 import { COORDINATION_DESTINATION } from '../../schema/routing.js';
 import { cancelledError, onAbort } from '../session/abort.js';
 import { checkFunction, checkName, checkOptions, checkWaitMs } from '../session/arguments.js';
@@ -136,12 +135,12 @@ export class ElectionService implements ClientService {
   }
 
   async #readLeader<Value>(name: string, options: CallOptions | undefined): Promise<ElectionLeader<Value> | undefined> {
-    return await this.#connection.readAt(
+    return await this.#connection.request(
       COORDINATION_DESTINATION,
       'election.leader',
       [checkName('the election name', name), null],
       ELECTION_OPTIONS.leader.check(options),
-      ({ value }) => decodeLeader<Value>(value as ResultOf<'election.leader'>),
+      { toResult: ({ value }) => decodeLeader<Value>(value) },
     );
   }
 }

@@ -5,7 +5,10 @@ import { SESSION_PROCESS } from '../../schema/services/sessions.js';
 import type { CallResponse } from '../session/types.js';
 
 /** Sends one read to the coordination group. */
-export type LockReader = (name: 'lock.describe', argument: ArgumentOf<'lock.describe'>) => Promise<CallResponse>;
+export type LockReader = (
+  name: 'lock.describe',
+  argument: ArgumentOf<'lock.describe'>,
+) => Promise<CallResponse<ResultOf<'lock.describe'>>>;
 
 export type LockDetails = ReturnType<typeof decodeLock>;
 
@@ -32,15 +35,13 @@ export async function readLock(
 /** Reads one page of a lock's holders and waiters. */
 export async function readLockPage(read: LockReader, argument: ArgumentOf<'lock.describe'>) {
   const receipt = await read('lock.describe', argument);
-  const [value, processes] = receipt.value as ResultOf<'lock.describe'>;
-  return { receipt, value: value && decodeLock({ value }, processes) };
+  const [value, processes] = receipt.value;
+  return { receipt, value: value && decodeLock(value, processes) };
 }
 
 /** Decodes one page of `lock.find`. `holderCount` and `waiterCount` are totals of all pages. Modes stay numeric. */
-export function decodeLock({ value }: Pick<CallResponse, 'value'>, processes: ProcessRows = []) {
-  const [lock, token, holderRows, waiterRows, holderCount, waiterCount, delay_ms] = value as NonNullable<
-    ResultOf<'lock.find'>
-  >;
+export function decodeLock(value: NonNullable<ResultOf<'lock.find'>>, processes: ProcessRows = []) {
+  const [lock, token, holderRows, waiterRows, holderCount, waiterCount, delay_ms] = value;
   const processOf = decodeProcesses(processes);
   const holders = holderRows.map(([session, client, owner, mode, count, age, left, note]) => {
     return { session, client, owner, mode, count, age, left: left || null, note: note || null, ...processOf(session) };

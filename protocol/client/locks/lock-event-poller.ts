@@ -2,6 +2,8 @@
 
 import type { ConcordError } from '../../errors.js';
 import { runDetached } from '../../platform/async-context.js';
+import type { ResultOf } from '../../schema/operations.js';
+import { COORDINATION_DESTINATION } from '../../schema/routing.js';
 import { LOCK_EVENT_KINDS, PERMISSION_LOST_EVENT } from '../../schema/services/locks.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { isPermanent, LongRunningCall } from '../session/long-running-calls.js';
@@ -78,15 +80,18 @@ export class LockEventPoller {
   #poll(): Promise<void> {
     const argument: [number, number] = [this.#lastEventSequence, POLL_WAIT_MS];
     // Process the events synchronously, because later responses may carry new grants that the events do not apply to.
-    const onResponse = (response: CallResponse) => this.#dispatchEvents(response.value);
-    return this.#connection.runAtCoordination('lock.news', argument, { timeout_ms: POLL_TIMEOUT_MS }, onResponse, {
-      mustRun: true,
-    });
+    const toResult = ({ value }: CallResponse<ResultOf<'lock.news'>>) => this.#dispatchEvents(value);
+    return this.#connection.request(
+      COORDINATION_DESTINATION,
+      'lock.news',
+      argument,
+      { timeout_ms: POLL_TIMEOUT_MS },
+      { toResult, mustRun: true },
+    );
   }
 
-  #dispatchEvents(rows: unknown): void {
-    for (const row of Array.isArray(rows) ? rows : []) {
-      const [seq, code, owner, lock, token, ms] = row as [number, number, number, string, number, number];
+  #dispatchEvents(rows: ResultOf<'lock.news'>): void {
+    for (const [seq, code, owner, lock, token, ms] of rows) {
       if (seq <= this.#lastEventSequence) continue;
       this.#lastEventSequence = seq;
       if (code === PERMISSION_LOST_EVENT) this.#onPermissionRevoked(owner, lock, token);

@@ -3,6 +3,7 @@
 import { ConcordError } from '../../errors.js';
 import { LIMITS } from '../../limits.js';
 import { CallbackTimer } from '../../platform/timer-heap.js';
+import type { ResultOf } from '../../schema/operations.js';
 import {
   ACQUIRE_PARAMS,
   CONVERT_PARAMS,
@@ -167,7 +168,7 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     const request = { owner: this.owner, lock: hold.name, wait_ms };
     const buildArgument = () =>
       CONVERT_PARAMS.toTuple({ ...request, mode: LOCK_MODES[mode], birth: this.#deadlockBirthIndex });
-    const onConverted = (response: CallResponse) => updateHold(hold, decodeGrant(response.value));
+    const onConverted = (response: CallResponse<GrantRow>) => updateHold(hold, decodeGrant(response.value));
     try {
       if (LOCK_MODES[mode] <= LOCK_MODES[hold.mode]) {
         // Downgrade locally first: the cluster may admit other owners from now on, even if no response arrives.
@@ -176,7 +177,7 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
           this.#sessionHolds.runToCompletion('lock.convert', buildArgument(), options, onConverted),
         );
       } else {
-        const discard = (response: CallResponse) => this.#revertUpgrade(hold, decodeGrant(response.value));
+        const discard = (response: CallResponse<GrantRow>) => this.#revertUpgrade(hold, decodeGrant(response.value));
         await this.#trackRequest(() =>
           this.#sessionHolds.acquire('lock.convert', buildArgument(), options, wait_ms, {
             subject: `lock ${hold.name}`,
@@ -426,16 +427,18 @@ function checkNote(note: unknown): string {
   return throwInvalid(`\`note\` must be a string of at most ${NOTE_LENGTH_MAX} characters, got ${describeValue(note)}`);
 }
 
+type GrantRow = ResultOf<'lock.convert'>;
+
 function checkMode(name: unknown): LockMode {
   return findLockMode(name) ?? throwInvalid(`${LOCK_MODE_RULE}, got ${describeValue(name)}`);
 }
 
-function decodeGrants({ value }: CallResponse): LockGrant[] {
-  return (Array.isArray(value) ? value : [value]).map(decodeGrant);
+function decodeGrants({ value }: CallResponse<GrantRow[]>): LockGrant[] {
+  return value.map(decodeGrant);
 }
 
-function decodeGrant(value: unknown): LockGrant {
-  const [name, modeCode, token] = Array.isArray(value) ? (value as unknown[]) : [];
+function decodeGrant(value: GrantRow): LockGrant {
+  const [name, modeCode, token] = Array.isArray(value) ? value : [];
   const mode = lockModeName(modeCode);
   if (typeof name === 'string' && mode !== undefined && typeof token === 'number') return { name, mode, token };
   throw new ConcordError('INTERNAL', 'the cluster sent a malformed response to a lock request');

@@ -6,6 +6,7 @@ import { type LockModeNumber, lockModeName } from '../../schema/services/locks.j
 import { checkFunction, checkName, throwInvalid } from '../session/arguments.js';
 import { fullResponse } from '../session/calls/results.js';
 import type { ClientService, ClusterConnection } from '../session/connection.js';
+import { startDeadline } from '../session/deadlines.js';
 import { registerListener } from '../session/listeners.js';
 import { withSurplus } from '../session/option-names.js';
 import type { CallOptions } from '../session/types.js';
@@ -238,9 +239,9 @@ async function releaseAfterRun(lock: Lock, options: LockRequestOptions | undefin
 }
 
 async function readHolders(connection: ClusterConnection, name: string, options?: CallOptions): Promise<LockHolder[]> {
-  const remainingOptions = connection.compatibility.startDeadline(LOCK_OPTIONS.holders.check(options));
+  const remainingOptions = startDeadline(connection, LOCK_OPTIONS.holders.check(options));
   const read: LockReader = (operation, argument) =>
-    connection.readAt(COORDINATION_DESTINATION, operation, argument, remainingOptions(), fullResponse);
+    connection.request(COORDINATION_DESTINATION, operation, argument, remainingOptions(), { toResult: fullResponse });
   const { value: lock } = await readLock(read, checkName('the lock name', name));
   if (lock === null) return [];
   return lock.holders.map(({ client, host, pid, session, owner, mode, age, note }) => ({

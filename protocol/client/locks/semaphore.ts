@@ -1,6 +1,6 @@
 /** Implements `Semaphore` and `Permits`: acquires a number of permits atomically, and releases them together. */
 
-import type { ResultOf } from '../../schema/operations.js';
+import { COORDINATION_DESTINATION } from '../../schema/routing.js';
 import { ACQUIRE_PERMITS_PARAMS } from '../../schema/services/semaphores.js';
 import {
   checkInteger,
@@ -66,9 +66,11 @@ export function createSemaphore(
         throwInvalid(
           `the limit of a semaphore must be an integer from 0 to ${PERMITS_MAX}, got ${describeValue(newLimit)}`,
         );
-      return await connection.runAtCoordination('sem.set', [name, newLimit], options, ({ value }) => {
-        const [limit, free, held] = value as ResultOf<'sem.set'>;
-        return { limit, free, held };
+      return await connection.request(COORDINATION_DESTINATION, 'sem.set', [name, newLimit], options, {
+        toResult: ({ value }) => {
+          const [limit, free, held] = value;
+          return { limit, free, held };
+        },
       });
     },
   };

@@ -1,8 +1,9 @@
 /** Acquires, tracks and releases a session's locks and permits, and marks them lost if the session may have ended. */
+
 import { ConcordError } from '../../errors.js';
 import { CallbackTimer } from '../../platform/timer-heap.js';
-import type { ArgumentOf, OperationName } from '../../schema/operations.js';
-import { COORDINATION_GROUP } from '../../schema/routing.js';
+import type { ArgumentOf, OperationName, ResultOf } from '../../schema/operations.js';
+import { COORDINATION_DESTINATION, COORDINATION_GROUP } from '../../schema/routing.js';
 import { resolveOptions, timeoutWithWait } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { checkErrorHandler } from '../session/long-running-calls.js';
@@ -38,11 +39,11 @@ export interface HoldListener {
 }
 
 /** Handles a granted lock or permits: `accept` builds the caller's result, and `discard` releases an unused grant. */
-export interface GrantHandler<T> {
+export interface GrantHandler<R, T> {
   /** Names the resource in warnings, such as `lock deploy`. */
   readonly subject: string;
-  accept(response: CallResponse): T;
-  discard(response: CallResponse): void;
+  readonly accept: (response: CallResponse<R>) => T;
+  readonly discard: (response: CallResponse<R>) => void;
 }
 
 export class SessionHolds {
@@ -77,7 +78,7 @@ export class SessionHolds {
     argument: ArgumentOf<N>,
     options: CallOptions & LongRunningOptions,
     wait_ms: number,
-    { subject, accept, discard }: GrantHandler<T>,
+    { subject, accept, discard }: GrantHandler<ResultOf<N>, T>,
   ): Promise<T> {
     // Lost holds must be released before a new request. The lease timer may be late, so check the clock.
     const now_ms = this.#connection.timers.now();
@@ -87,7 +88,7 @@ export class SessionHolds {
     const timeout_ms = timeoutWithWait(options.timeout_ms, this.#connection.settings.timeout_ms, wait_ms);
     const { signal } = resolveOptions(options, timeout_ms);
     const deadline_ms = now_ms + timeout_ms;
-    const acceptOrDefer = (response: CallResponse): T | Promise<T> => {
+    const acceptOrDefer = (response: CallResponse<ResultOf<N>>): T | Promise<T> => {
       if (this.checkLease()) return accept(response);
       return this.#deferredGrants.defer(
         deadline_ms,
@@ -97,9 +98,13 @@ export class SessionHolds {
       );
     };
     checkErrorHandler(options.onError);
-    const result = this.#connection.runAtCoordination(name, argument, { ...options, timeout_ms }, acceptOrDefer, {
-      onLateResult: discard,
-    });
+    const result = this.#connection.request(
+      COORDINATION_DESTINATION,
+      name,
+      argument,
+      { ...options, timeout_ms },
+      { toResult: acceptOrDefer, onLateResult: discard },
+    );
     // The cast is safe, because a promise that is resolved with another promise adopts its value.
     const granted = result as Promise<T>;
     if (wait_ms === 0) return granted;
@@ -112,9 +117,10 @@ export class SessionHolds {
     name: N,
     argument: ArgumentOf<N>,
     options: CallOptions | undefined,
-    toResult: (response: CallResponse) => T,
+    toResult: (response: CallResponse<ResultOf<N>>) => T,
   ): Promise<T> {
-    return this.#connection.runAtCoordination(name, argument, options, toResult, {
+    return this.#connection.request(COORDINATION_DESTINATION, name, argument, options, {
+      toResult,
       mustRun: true,
       runsWhileClosing: this.#connection.session.isOpen,
       onLateResult: toResult,
@@ -156,7 +162,7 @@ export class SessionHolds {
   sendInBackground<N extends OperationName>(
     name: N,
     argument: ArgumentOf<N>,
-    onResponse: (response: CallResponse) => void = noop,
+    onResponse: (response: CallResponse<ResultOf<N>>) => void = noop,
   ): Promise<void> {
     return this.runToCompletion(name, argument, undefined, onResponse).catch(noop);
   }

@@ -4,12 +4,11 @@
  * flight, and 50 % less with 1,024.
  */
 import { ConcordError } from '../../errors.js';
-import type { ResultOf } from '../../schema/operations.js';
 import type { RequestDestination } from '../../schema/routing.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues/queues.js';
 import { createRejecter } from '../session/calls/async-stack.js';
 import { copyError } from '../session/calls/call-errors.js';
-import { responseNumber, responseValue } from '../session/calls/results.js';
+import { responseNumber } from '../session/calls/results.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { CallOptions } from '../session/types.js';
 
@@ -46,7 +45,7 @@ export class EnqueueBatcher {
   }
 
   #sendSingle(target: RequestDestination, body: Buffer, options: CallOptions | undefined): Promise<number> {
-    return this.#connection.runAt(target, 'queue.enqueue', [body], options, responseNumber);
+    return this.#connection.request(target, 'queue.enqueue', [body], options, { toResult: responseNumber });
   }
 
   #batchFor(target: RequestDestination, bytes: number): EnqueueBatch {
@@ -73,21 +72,19 @@ export class EnqueueBatcher {
     }
     // The shard accepts or rejects each message separately, so nothing has to be retried.
     const bodies = pending.map(({ body }) => body);
-    this.#connection
-      .runAt(target, 'queue.enqueue_many', [bodies], undefined, responseValue<ResultOf<'queue.enqueue_many'>>)
-      .then(
-        (ids) => {
-          for (const [i, { resolve }] of pending.entries()) {
-            const id = ids[i] as number;
-            if (id > 0) resolve(id);
-            else createRejecter(resolve)(queueFullError(target.name));
-          }
-        },
-        (error: ConcordError) => {
-          // Create a separate error for each call, so that its stack trace shows the caller.
-          for (const { resolve } of pending) createRejecter(resolve)(copyError(error));
-        },
-      );
+    this.#connection.request(target, 'queue.enqueue_many', [bodies], undefined).then(
+      (ids) => {
+        for (const [i, { resolve }] of pending.entries()) {
+          const id = ids[i] as number;
+          if (id > 0) resolve(id);
+          else createRejecter(resolve)(queueFullError(target.name));
+        }
+      },
+      (error: ConcordError) => {
+        // Create a separate error for each call, so that its stack trace shows the caller.
+        for (const { resolve } of pending) createRejecter(resolve)(copyError(error));
+      },
+    );
   }
 }
 

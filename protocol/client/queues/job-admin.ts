@@ -16,7 +16,7 @@ import {
   describeValue,
   throwInvalid,
 } from '../session/arguments.js';
-import type { Compatibility } from '../session/compatibility.js';
+import type { ClusterConnection } from '../session/connection.js';
 import type { OptionNames } from '../session/option-names.js';
 import type { CallOptions } from '../session/types.js';
 import { checkAfter, checkMessageId, parseCompleteListing } from './arguments.js';
@@ -39,15 +39,15 @@ import { type JobPart, type JobRow, QueueInspector } from './queue-inspector.js'
 import { decodeSavedAttribute } from './steps/saved-state.js';
 
 export class RemoteJobAdmin<Job, Result = unknown> extends RemoteJobUpdates<Job> implements JobAdmin<Job, Result> {
-  readonly #compatibility: Compatibility;
+  readonly #connection: ClusterConnection;
   readonly #destination: () => RequestDestination;
   readonly #jobs: JobResolver;
 
-  constructor(compatibility: Compatibility, target: () => RequestDestination) {
-    super(compatibility, target);
-    this.#compatibility = compatibility;
+  constructor(connection: ClusterConnection, target: () => RequestDestination) {
+    super(connection, target);
+    this.#connection = connection;
     this.#destination = target;
-    this.#jobs = new JobResolver(compatibility, target);
+    this.#jobs = new JobResolver(connection, target);
   }
 
   readonly get = async (
@@ -66,7 +66,7 @@ export class RemoteJobAdmin<Job, Result = unknown> extends RemoteJobUpdates<Job>
   }
 
   readonly why = async (job?: JobReference, options?: CallOptions, ...surplus: unknown[]): Promise<Diagnosis> =>
-    await readDiagnosis(this.#compatibility, this.#destination(), job, QUEUE_OPTION_NAMES.why.check(options, surplus));
+    await readDiagnosis(this.#connection, this.#destination(), job, QUEUE_OPTION_NAMES.why.check(options, surplus));
 
   readonly retry = async (
     job: JobReference,
@@ -143,15 +143,15 @@ export class RemoteJobAdmin<Job, Result = unknown> extends RemoteJobUpdates<Job>
   }
 
   #inspector(): QueueInspector {
-    return new QueueInspector(this.#compatibility, this.#destination());
+    return new QueueInspector(this.#connection, this.#destination());
   }
 
   #flowAdmin(options: CallOptions | undefined): FlowAdmin {
-    return new FlowAdmin(this.#compatibility, this.#destination(), options);
+    return new FlowAdmin(this.#connection, this.#destination(), options);
   }
 
   #request<N extends OperationName>(name: N, argument: ArgumentOf<N>, options?: CallOptions): Promise<ResultOf<N>> {
-    return this.#compatibility.request(this.#destination(), name, argument, options);
+    return this.#connection.request(this.#destination(), name, argument, options);
   }
 }
 

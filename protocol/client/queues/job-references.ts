@@ -1,11 +1,13 @@
 /** Lets each call that takes a job id also take the job's key or its unique key. */
+
 import { ConcordError } from '../../errors.js';
 import type { ArgumentOf } from '../../schema/operations.js';
 import { fromPairs, toPairs } from '../../schema/primitives/named-values.js';
 import type { RequestDestination } from '../../schema/routing.js';
 import { queueOrDefault } from '../../schema/services/queues/queue-model.js';
 import { checkName, describeValue, throwInvalid } from '../session/arguments.js';
-import type { Compatibility } from '../session/compatibility.js';
+import type { ClusterConnection } from '../session/connection.js';
+import { startDeadline } from '../session/deadlines.js';
 import type { CallOptions } from '../session/types.js';
 import { checkJobKey, checkMessageId } from './arguments.js';
 import type { JobReference } from './job-types.js';
@@ -14,11 +16,11 @@ import { QUEUE_OPTION_NAMES } from './options.js';
 type Lookup = ArgumentOf<'queue.lookup'>;
 
 export class JobResolver {
-  readonly #compatibility: Compatibility;
+  readonly #connection: ClusterConnection;
   readonly #destination: () => RequestDestination;
 
-  constructor(compatibility: Compatibility, destination: () => RequestDestination) {
-    this.#compatibility = compatibility;
+  constructor(connection: ClusterConnection, destination: () => RequestDestination) {
+    this.#connection = connection;
     this.#destination = destination;
   }
 
@@ -36,11 +38,11 @@ export class JobResolver {
     const lookup = parseReference(reference, this.#destination().name);
     if (typeof lookup === 'number') return await call(lookup, options);
     const job = copyReference(reference);
-    const remainingOptions = this.#compatibility.startDeadline(options);
+    const remainingOptions = startDeadline(this.#connection, options);
     let missing: { readonly id: number; readonly error: unknown } | undefined;
     for (;;) {
       const { id } = fromPairs(
-        await this.#compatibility.request(this.#destination(), 'queue.lookup', lookup, remainingOptions()),
+        await this.#connection.request(this.#destination(), 'queue.lookup', lookup, remainingOptions()),
       );
       if (id === undefined) throw missingJobError(this.#destination().name, job);
       if (id === missing?.id) throw missing.error;

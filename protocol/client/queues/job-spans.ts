@@ -5,6 +5,7 @@ import { findHeaderProblem, type Header } from '../../schema/services/queues/job
 import { ADDRESSED_JOB, type AddressedJob } from '../../schema/services/queues/jobs.js';
 import { describeThrown } from '../../util/thrown-value.js';
 import type { ClusterConnection } from '../session/connection.js';
+import { startDeadline } from '../session/deadlines.js';
 import type { SpanAttributes, SpanOptions, TelemetryApi, TelemetrySpan } from '../session/telemetry.js';
 import type { CallOptions } from '../session/types.js';
 import type { JobHeaders } from './job-headers.js';
@@ -58,7 +59,7 @@ export function traceSend<T, O extends CallOptions | undefined>(
   const context = Object.entries(carrier);
   return endAfter(span, async () => {
     const traced = jobs.map((job, i) => (links[i]?.length === 0 ? withHeaders(job, context) : job));
-    const remainingOptions = connection.compatibility.startDeadline(options);
+    const remainingOptions = startDeadline(connection, options);
     const result = await (traced.every((job, i) => job === jobs[i])
       ? send(jobs, options)
       : send(traced, options).catch((error: unknown) =>

@@ -6,7 +6,7 @@ import type { RequestDestination } from '../../schema/routing.js';
 import type { JobUpdateField } from '../../schema/services/queues/job-updates.js';
 import { checkFlag, checkInteger, checkOptions, throwInvalid } from '../session/arguments.js';
 import { PRODUCER_POLICY } from '../session/calls/call.js';
-import type { Compatibility } from '../session/compatibility.js';
+import type { ClusterConnection } from '../session/connection.js';
 import { CALL_KEYS, type KeysOf, OptionNames, withSurplus } from '../session/option-names.js';
 import { checkPriority } from './arguments.js';
 import { JobResolver } from './job-references.js';
@@ -24,14 +24,14 @@ const LOG_KEYS: KeysOf<JobLogOptions> = { n: true, offset: true, reverse: true, 
 const LOG_NAMES = new OptionNames('queue.logs', LOG_KEYS, { start: 'offset', end: 'n', limit: 'n', asc: 'reverse' });
 
 export class RemoteJobUpdates<Job> implements JobUpdates<Job> {
-  readonly #compatibility: Compatibility;
+  readonly #connection: ClusterConnection;
   readonly #destination: () => RequestDestination;
   readonly #jobs: JobResolver;
 
-  constructor(compatibility: Compatibility, target: () => RequestDestination) {
-    this.#compatibility = compatibility;
+  constructor(connection: ClusterConnection, target: () => RequestDestination) {
+    this.#connection = connection;
     this.#destination = target;
-    this.#jobs = new JobResolver(compatibility, target);
+    this.#jobs = new JobResolver(connection, target);
   }
 
   readonly update = async (job: JobReference, change: JobChange<Job>, ...surplus: unknown[]): Promise<void> => {
@@ -44,7 +44,7 @@ export class RemoteJobUpdates<Job> implements JobUpdates<Job> {
     });
     if (changes.length === 0) throwInvalid('queue.update() takes (id, { body, priority, state }): set at least one');
     await this.#jobs.run(job, options, (id, left) =>
-      this.#compatibility.request(this.#destination(), 'queue.update', [['id', id], ...changes], left, PRODUCER_POLICY),
+      this.#connection.request(this.#destination(), 'queue.update', [['id', id], ...changes], left, PRODUCER_POLICY),
     );
   };
 
@@ -57,7 +57,7 @@ export class RemoteJobUpdates<Job> implements JobUpdates<Job> {
     ];
     const { lines = [], total = 0 } = fromPairs(
       await this.#jobs.run(job, options, (id, left) =>
-        this.#compatibility.request(this.#destination(), 'queue.logs', [['id', id], ...argument], left),
+        this.#connection.request(this.#destination(), 'queue.logs', [['id', id], ...argument], left),
       ),
     );
     return { lines, total };

@@ -1,8 +1,7 @@
 /** Sends new jobs to one queue. Jobs with only the common options use commands with positional arguments. */
 
-import type { ArgumentOf } from '../../schema/operations.js';
+import type { ArgumentOf, ResultOf } from '../../schema/operations.js';
 import type { RequestDestination } from '../../schema/routing.js';
-import type { AddResult } from '../../schema/services/queues/jobs.js';
 import { PRIORITY } from '../../schema/services/queues/queue-model.js';
 import { checkDuration, throwInvalid } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
@@ -54,12 +53,12 @@ function sendJobs(
   ) {
     if (every_ms > 0)
       throwInvalid('`every_ms` can be combined only with `delay_ms`, `priority`, `expire_ms` and `dedup`');
-    return connection.runAt(target, 'queue.add', [jobs], options, decodeAddResults);
+    return connection.request(target, 'queue.add', [jobs], options, { toResult: decodeAddResults });
   }
   const messages = jobs.map(toPositionalMessage);
   return group === undefined
-    ? connection.runAt(target, 'queue.produce', [messages, every_ms], options, decodeProduceResults)
-    : connection.runAt(target, 'queue.line', [group, messages], options, decodeProduceResults);
+    ? connection.request(target, 'queue.produce', [messages, every_ms], options, { toResult: decodeProduceResults })
+    : connection.request(target, 'queue.line', [group, messages], options, { toResult: decodeProduceResults });
 }
 
 function toPositionalMessage([body, options]: EncodedJob): ArgumentOf<'queue.produce'>[0][number] {
@@ -72,10 +71,10 @@ function toPositionalMessage([body, options]: EncodedJob): ArgumentOf<'queue.pro
   ];
 }
 
-function decodeAddResults({ value }: CallResponse): ProduceResult[] {
-  return (value as AddResult[]).map(toProduceResult);
+function decodeAddResults({ value }: CallResponse<ResultOf<'queue.add'>>): ProduceResult[] {
+  return value.map(toProduceResult);
 }
 
-function decodeProduceResults({ value }: CallResponse): ProduceResult[] {
-  return (value as [number, boolean][]).map(([id, duplicate]) => ({ id, duplicate }));
+function decodeProduceResults({ value }: CallResponse<ResultOf<'queue.produce'>>): ProduceResult[] {
+  return value.map(([id, duplicate]) => ({ id, duplicate }));
 }

@@ -24,7 +24,7 @@ import {
   throwInvalid,
 } from '../session/arguments.js';
 import { problemOf } from '../session/calls/call-errors.js';
-import type { Compatibility } from '../session/compatibility.js';
+import type { ClusterConnection } from '../session/connection.js';
 import type { CallOptions } from '../session/types.js';
 import { checkAfter, checkOptionalPriority, DEFAULT_LISTING_COUNT, parseCompleteListing } from './arguments.js';
 import { RemoteJobAdmin } from './job-admin.js';
@@ -50,26 +50,26 @@ import type {
 const U32_MAX = 2 ** 32 - 1;
 
 export class RemoteQueueAdmin<Job> extends RemoteJobAdmin<Job> implements QueueAdmin<Job> {
-  readonly #compatibility: Compatibility;
+  readonly #connection: ClusterConnection;
   readonly #destination: () => RequestDestination;
 
   /** `target` returns the queue's shard and name, or throws INVALID if the name is invalid. */
-  constructor(compatibility: Compatibility, target: () => RequestDestination) {
-    super(compatibility, target);
-    this.#compatibility = compatibility;
+  constructor(connection: ClusterConnection, target: () => RequestDestination) {
+    super(connection, target);
+    this.#connection = connection;
     this.#destination = target;
   }
 
   /** Returns the inspector of a handle from `cluster.queue()`. Used by the CLI, and not part of the public `Queue`. */
   static inspectorOf(queue: object): QueueInspector {
     const admin = queue as RemoteQueueAdmin<unknown>;
-    return new QueueInspector(admin.#compatibility, admin.#destination());
+    return new QueueInspector(admin.#connection, admin.#destination());
   }
 
   /** Like `inspectorOf`, for finding the id of a job. */
   static resolverOf(queue: object): JobResolver {
     const admin = queue as RemoteQueueAdmin<unknown>;
-    return new JobResolver(admin.#compatibility, admin.#destination);
+    return new JobResolver(admin.#connection, admin.#destination);
   }
 
   readonly counts = async (rawOptions?: CountsOptions, ...surplus: unknown[]): Promise<JobCounts> => {
@@ -143,7 +143,7 @@ export class RemoteQueueAdmin<Job> extends RemoteJobAdmin<Job> implements QueueA
   readonly delete = async (rawOptions?: CallOptions, ...surplus: unknown[]): Promise<QueueDeletion> => {
     const options = QUEUE_OPTION_NAMES.delete.check(rawOptions, surplus);
     // Delete the schedules first, or they would refill the queue.
-    const schedules = await deleteSchedules(this.#compatibility, this.#destination(), options);
+    const schedules = await deleteSchedules(this.#connection, this.#destination(), options);
     let pageCount = 0;
     const empty = () =>
       removeInPages((cursor) => {
@@ -214,7 +214,7 @@ export class RemoteQueueAdmin<Job> extends RemoteJobAdmin<Job> implements QueueA
   };
 
   #request<N extends OperationName>(name: N, argument: ArgumentOf<N>, options?: CallOptions): Promise<ResultOf<N>> {
-    return this.#compatibility.request(this.#destination(), name, argument, options);
+    return this.#connection.request(this.#destination(), name, argument, options);
   }
 
   async #peek({ state, after, ...listing }: Partial<PeekOptions>): Promise<QueuedMessage<Job>[]> {

@@ -9,7 +9,8 @@ import { JOB_ERROR, JOB_ROW, JOB_STANDING } from '../../schema/services/queues/j
 import type { MessageState } from '../../schema/services/queues/queue-model.js';
 import { LISTED_SCHEDULE } from '../../schema/services/queues/schedules.js';
 import { isValueGone, rereadIfGone } from '../session/chunked/downloads.js';
-import type { Compatibility } from '../session/compatibility.js';
+import type { ClusterConnection } from '../session/connection.js';
+import { startOwnDeadline } from '../session/deadlines.js';
 import type { CallOptions } from '../session/types.js';
 import { type ChildPage, readChildPages } from './flows/child-pages.js';
 import type { QueuedMessage } from './types.js';
@@ -40,11 +41,11 @@ export interface MessageSelection extends Pick<JobSelection, 'n' | 'offset' | 'r
 }
 
 export class QueueInspector {
-  readonly #compatibility: Compatibility;
+  readonly #connection: ClusterConnection;
   readonly #target: RequestDestination;
 
-  constructor(compatibility: Compatibility, target: RequestDestination) {
-    this.#compatibility = compatibility;
+  constructor(connection: ClusterConnection, target: RequestDestination) {
+    this.#connection = connection;
     this.#target = target;
   }
 
@@ -57,14 +58,14 @@ export class QueueInspector {
     const rows: JobRow[] = [];
     const n = limit ?? UNLIMITED_LISTING_JOBS_MAX + 1;
     let bytes = 0;
-    const remaining = this.#compatibility.startOwnDeadline(options);
+    const remaining = startOwnDeadline(this.#connection, options);
     for (let position = {}; ;) {
       const argument = toPairs<ArgumentOf<'queue.jobs'>[number]>({ ...selection, ...position, most: n - rows.length });
       const {
         jobs = [],
         cursor,
         offset,
-      } = fromPairs(await this.#compatibility.request(this.#target, 'queue.jobs', argument, options));
+      } = fromPairs(await this.#connection.request(this.#target, 'queue.jobs', argument, options));
       for (const row of jobs) {
         let whole = await this.withBody(row, options);
         if (whole && downloads) whole = await this.#downloadListed(whole, remaining, downloads);
@@ -92,7 +93,7 @@ export class QueueInspector {
   loadBody(id: number, reference: Buffer, { onReceipt: _, ...options }: CallOptions): Promise<Buffer | null> {
     return rereadIfGone(async (isRepeat) => {
       const stored = isRepeat ? await this.#storedBody(id, options) : reference;
-      return stored && (await this.#compatibility.downloads.load(this.#target, stored, options));
+      return stored && (await this.#connection.downloads.load(this.#target, stored, options));
     });
   }
 
@@ -102,18 +103,16 @@ export class QueueInspector {
       ['id', id],
       ['with_body', true],
     ];
-    const { body = null } = fromPairs(
-      await this.#compatibility.request(this.#target, 'queue.lookup', argument, options),
-    );
+    const { body = null } = fromPairs(await this.#connection.request(this.#target, 'queue.lookup', argument, options));
     return body;
   }
 
   /** Reads a job. A chunked value stays a reference unless `downloads` names it. */
   job(id: number, options: CallOptions | undefined, downloads: readonly JobPart[] = []): Promise<JobRow | undefined> {
-    const remaining = this.#compatibility.startOwnDeadline(options);
+    const remaining = startOwnDeadline(this.#connection, options);
     return rereadIfGone(async () => {
       for (;;) {
-        const row = await this.#compatibility.request(this.#target, 'queue.get', [id], remaining());
+        const row = await this.#connection.request(this.#target, 'queue.get', [id], remaining());
         if (row === null) return undefined;
         // If the job has changed its state before its large body was read, read the job again.
         const whole = await this.withBody(row, remaining());
@@ -127,7 +126,7 @@ export class QueueInspector {
     for (const part of parts) {
       const stored = fields[part];
       if (stored && parseReference(stored))
-        fields[part] = await this.#compatibility.downloads.load(this.#target, stored, remaining());
+        fields[part] = await this.#connection.downloads.load(this.#target, stored, remaining());
     }
     return JOB_ROW.toTuple(fields);
   }
@@ -165,19 +164,19 @@ export class QueueInspector {
     const stacks: string[] = [];
     for (let offset = 0; offset < letters.length; offset += STACK_TRACES_PER_PAGE) {
       const ids = letters.slice(offset, offset + STACK_TRACES_PER_PAGE).map(({ id }) => id);
-      stacks.push(...(await this.#compatibility.request(this.#target, 'queue.stacks', [ids], options)));
+      stacks.push(...(await this.#connection.request(this.#target, 'queue.stacks', [ids], options)));
     }
     return stacks;
   }
 
   /** Returns the timing of the schedules whose names follow `after`. Only an empty page is the last. */
   async schedulePage(after: string, options: CallOptions) {
-    const rows = await this.#compatibility.request(this.#target, 'schedule.list', [after, SCHEDULES_PER_PAGE], options);
+    const rows = await this.#connection.request(this.#target, 'schedule.list', [after, SCHEDULES_PER_PAGE], options);
     return rows.map(LISTED_SCHEDULE.toFields).map(({ name, every_ms, next_ms }) => ({ name, every_ms, next_ms }));
   }
 
   childPages(id: number, options: CallOptions, pageSize?: number): AsyncGenerator<ChildPage, undefined> {
-    return readChildPages(this.#compatibility, this.#target, id, options, pageSize);
+    return readChildPages(this.#connection, this.#target, id, options, pageSize);
   }
 }
 

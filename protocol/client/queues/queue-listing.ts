@@ -1,13 +1,11 @@
 /** Lists a cluster's queues with their counts, by reading the paged listings of all shards. */
 
 import { LIMITS } from '../../limits.js';
-import type { ResultOf } from '../../schema/operations.js';
 import { allGroupNames, COORDINATION_GROUP } from '../../schema/routing.js';
 import { LISTED_QUEUE } from '../../schema/services/queues/queue-core.js';
 import { fromPositional } from '../../schema/services/queues/queue-settings.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues/queues.js';
 import { checkOptions, describeValue, throwInvalid } from '../session/arguments.js';
-import { responseValue } from '../session/calls/results.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { CallOptions } from '../session/types.js';
 import type { QueuesOptions } from './job-types.js';
@@ -37,12 +35,11 @@ async function listShardQueues(
 ): Promise<QueueSummary[]> {
   const queues: QueueSummary[] = [];
   for (;;) {
-    const page = await connection.readAt(
+    const page = await connection.request(
       { group, name: '' },
       'queue.list',
       [glob, queues.at(-1)?.name ?? '', QUEUES_PER_PAGE],
       options,
-      responseValue<ResultOf<'queue.list'>>,
     );
     for (const { name, ready, delayed, blocked, taken, dead, oldest_ms, workers, settings } of page.map(
       LISTED_QUEUE.toFields,

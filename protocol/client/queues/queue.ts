@@ -4,6 +4,7 @@ import { decodeBody } from '../../encoding/body-value.js';
 import { encodeValue } from '../../encoding/user-value.js';
 import { ConcordError } from '../../errors.js';
 import { checkJobValueSize } from '../../schema/job-results.js';
+import type { ResultOf } from '../../schema/operations.js';
 import { type ArgumentOf, DEFAULT_QUEUE } from '../../schema/operations.js';
 import { fromPairs } from '../../schema/primitives/named-values.js';
 import { type RequestDestination, routeQueue } from '../../schema/routing.js';
@@ -18,8 +19,9 @@ import {
   timeoutWithWait,
   tryAsync,
 } from '../session/arguments.js';
-import { responseNumber, responseValue } from '../session/calls/results.js';
+import { responseNumber } from '../session/calls/results.js';
 import type { ClusterConnection } from '../session/connection.js';
+import { startOwnDeadline } from '../session/deadlines.js';
 import { createCallEncoder, takeItems } from '../session/input-limits.js';
 import { withSurplus } from '../session/option-names.js';
 import type { CallOptions, CallResponse, LongRunningOptions } from '../session/types.js';
@@ -126,7 +128,7 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
   #lazyContext: QueueContext | undefined;
 
   constructor(target: () => RequestDestination, queues: QueueService) {
-    super(queues.connection.compatibility, target);
+    super(queues.connection, target);
     // Routing validates and hashes the name, which is too slow to repeat for each message.
     let destination: RequestDestination | undefined;
     this.#destination = () => {
@@ -134,7 +136,7 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
       return destination;
     };
     this.#queues = queues;
-    this.#jobs = new JobResolver(queues.connection.compatibility, this.#destination);
+    this.#jobs = new JobResolver(queues.connection, this.#destination);
     this.#connection = queues.connection;
   }
 
@@ -151,11 +153,12 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     tryAsync(() => {
       const rawOptions = QUEUE_OPTION_NAMES.dequeue.check(input, surplus);
       const [options, wait_ms] = this.#parseWaitOptions(rawOptions);
-      const { compatibility, timers } = this.#connection;
-      const remaining = compatibility.startOwnDeadline(rawOptions);
+      const connection = this.#connection;
+      const { timers } = connection;
+      const remaining = startOwnDeadline(connection, rawOptions);
       const waitEnd_ms = wait_ms && timers.now() + wait_ms;
       return this.#waitForMessage(options, () =>
-        compatibility.call(this.#destination(), 'queue.take', [wait_ms], options, decodeDequeued<Job>),
+        connection.request(this.#destination(), 'queue.take', [wait_ms], options, { toResult: decodeDequeued<Job> }),
       ).catch(async (error: unknown) => {
         const left = { ...(wait_ms ? rawOptions : remaining()), wait_ms: Math.max(0, waitEnd_ms - timers.now()) };
         const [message] = await consumeRefused(error, () => this.consume({ ...left, n: 1 }));
@@ -165,13 +168,9 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
 
   readonly size = (options?: CallOptions, ...surplus: unknown[]): Promise<number> =>
     tryAsync(() =>
-      this.#connection.readAt(
-        this.#destination(),
-        'queue.size',
-        [],
-        QUEUE_OPTION_NAMES.size.check(options, surplus),
-        responseNumber,
-      ),
+      this.#connection.request(this.#destination(), 'queue.size', [], QUEUE_OPTION_NAMES.size.check(options, surplus), {
+        toResult: responseNumber,
+      }),
     );
 
   readonly produce = async (
@@ -217,21 +216,12 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     const visibility_ms = checkVisibility(rawOptions?.visibility_ms);
     const context = this.#context();
     const { connection, target } = context;
-    const decode = ({ value }: CallResponse) =>
-      (value as DeliveryFields[]).map((fields) => new Delivery<Job>(context, fields));
-    const remaining = connection.compatibility.startOwnDeadline<CallOptions>(
-      rawOptions?.timeout_ms ? options : (rawOptions ?? {}),
-    );
-    const policy = { confirmsEagerly: true };
+    const toResult = ({ value }: CallResponse<DeliveryFields[]>) =>
+      value.map((fields) => new Delivery<Job>(context, fields));
+    const remaining = startOwnDeadline<CallOptions>(connection, rawOptions?.timeout_ms ? options : (rawOptions ?? {}));
+    const policy = { confirmsEagerly: true, toResult };
     const receiving = this.#waitForMessage(options, () =>
-      connection.compatibility.call(
-        target,
-        'queue.work',
-        [[], n, wait_ms, visibility_ms, false],
-        options,
-        decode,
-        policy,
-      ),
+      connection.request(target, 'queue.work', [[], n, wait_ms, visibility_ms, false], options, policy),
     );
     const messages = await traceReceive(connection, target.name, receiving);
     if (!messages.some(({ needsDownload }) => needsDownload)) return messages;
@@ -254,7 +244,7 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
 
   readonly schedule = async (name: string, body: Job, options: ScheduleOptions, ...surplus: unknown[]): Promise<void> =>
     await setSchedule(
-      this.#connection.compatibility,
+      this.#connection,
       this.#destination(),
       name,
       body,
@@ -263,18 +253,17 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
 
   readonly schedules = async (options?: CallOptions, ...surplus: unknown[]): Promise<Schedule<Job>[]> =>
     await listSchedules<Job>(
-      this.#connection.compatibility,
+      this.#connection,
       this.#destination(),
       QUEUE_OPTION_NAMES.schedules.check(options, surplus),
     );
 
   readonly unschedule = async (name: string, options?: CallOptions, ...surplus: unknown[]): Promise<boolean> =>
-    await this.#connection.runAt(
+    await this.#connection.request(
       this.#destination(),
       'queue.unschedule',
       [checkName('the schedule name', name)],
       QUEUE_OPTION_NAMES.unschedule.check(options, surplus),
-      responseValue<boolean>,
     );
 
   readonly listen = async (
@@ -293,10 +282,7 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
   readonly emit = async (value: unknown, rawOptions?: CallOptions, ...surplus: unknown[]): Promise<number> => {
     const argument: ArgumentOf<'queue.emit'> = [['value', checkJobValueSize('event', encodeValue(value))]];
     const options = QUEUE_OPTION_NAMES.emit.check(rawOptions, surplus);
-    return (
-      fromPairs(await this.#connection.compatibility.request(this.#destination(), 'queue.emit', argument, options))
-        .number ?? 0
-    );
+    return fromPairs(await this.#connection.request(this.#destination(), 'queue.emit', argument, options)).number ?? 0;
   };
 
   readonly events = (options?: JobEventsOptions, ...surplus: unknown[]): JobEventIterator =>
@@ -353,9 +339,12 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
   }
 }
 
-function decodeDequeued<Job>({ value, node }: CallResponse): { id: number; body: Job } | undefined {
+function decodeDequeued<Job>({
+  value,
+  node,
+}: CallResponse<ResultOf<'queue.take'>>): { id: number; body: Job } | undefined {
   if (value === null) return undefined;
-  const [id, body] = Array.isArray(value) ? (value as unknown[]) : [];
+  const [id, body] = Array.isArray(value) ? value : [];
   if (typeof id !== 'number' || !Buffer.isBuffer(body))
     throw new ConcordError('INTERNAL', `node ${node} sent a malformed response to a dequeue request`);
   return { id, body: decodeBody(body) as Job };

@@ -9,7 +9,7 @@ import type { RequestDestination } from '../../schema/routing.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues/queues.js';
 import { SCHEDULE_TIME_MAX } from '../../schema/services/queues/schedules.js';
 import { checkDuration, checkName, checkOptions, describeValue, throwInvalid } from '../session/arguments.js';
-import type { Compatibility } from '../session/compatibility.js';
+import type { ClusterConnection } from '../session/connection.js';
 import type { CallOptions } from '../session/types.js';
 import { checkPriority } from './arguments.js';
 import type { Schedule, ScheduleOptions } from './types.js';
@@ -23,7 +23,7 @@ const SCHEDULE_TIME_MIN = Date.UTC(2000, 0);
 
 /** Creates a schedule, or replaces the one with the same name. @throws ConcordError INVALID */
 export async function setSchedule(
-  compatibility: Compatibility,
+  connection: ClusterConnection,
   target: RequestDestination,
   name: string,
   body: unknown,
@@ -57,7 +57,7 @@ export async function setSchedule(
     every,
     missed === 'skip',
   ];
-  await compatibility.request(target, 'schedule.set', [schedule, overlap === 'skip', startAt, endAt], options);
+  await connection.request(target, 'schedule.set', [schedule, overlap === 'skip', startAt, endAt], options);
 }
 
 /** Returns a time in ms since 1970, or 0 if it is omitted. @throws ConcordError INVALID */
@@ -72,7 +72,7 @@ function checkTime(name: string, value: unknown): number {
 
 /** Returns all schedules of a queue, ordered by name. */
 export async function listSchedules<Job>(
-  compatibility: Compatibility,
+  connection: ClusterConnection,
   target: RequestDestination,
   options: CallOptions | undefined,
 ): Promise<Schedule<Job>[]> {
@@ -80,7 +80,7 @@ export async function listSchedules<Job>(
   for (;;) {
     // Release 0.2.0 accepted a schedule with an empty name, and '' as a cursor would restart the listing.
     const after = schedules.length === 0 ? '' : schedules.at(-1)?.name || '\0';
-    const page = await compatibility.request(target, 'schedule.list', [after, PAGE_SIZE], options);
+    const page = await connection.request(target, 'schedule.list', [after, PAGE_SIZE], options);
     if (page.length === 0) return schedules;
     schedules.push(...page.map(decodeSchedule<Job>));
   }
@@ -88,16 +88,16 @@ export async function listSchedules<Job>(
 
 /** Deletes all schedules of a queue, and returns their number. */
 export async function deleteSchedules(
-  compatibility: Compatibility,
+  connection: ClusterConnection,
   target: RequestDestination,
   options: CallOptions | undefined,
 ): Promise<number> {
-  const schedules = await listSchedules(compatibility, target, options);
+  const schedules = await listSchedules(connection, target, options);
   let count = 0;
   while (schedules.length > 0) {
     const deletions = schedules
       .splice(0, PARALLEL_DELETIONS_MAX)
-      .map(({ name }) => compatibility.request(target, 'queue.unschedule', [name], options));
+      .map(({ name }) => connection.request(target, 'queue.unschedule', [name], options));
     count += (await Promise.all(deletions)).filter(Boolean).length;
   }
   return count;

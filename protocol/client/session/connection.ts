@@ -8,8 +8,8 @@ import { ConcordError, type ErrorCode } from '../../errors.js';
 import type { Env, Random } from '../../platform/env.js';
 import { CallbackTimer, type TimerHeap } from '../../platform/timer-heap.js';
 import { makeUnrefable, type UnrefableEnv } from '../../platform/unrefable-env.js';
-import { type ArgumentOf, OPERATIONS, type OperationName } from '../../schema/operations.js';
-import { COORDINATION_DESTINATION, COORDINATION_GROUP, type RequestDestination } from '../../schema/routing.js';
+import { type ArgumentOf, OPERATIONS, type OperationName, type ResultOf } from '../../schema/operations.js';
+import { COORDINATION_GROUP, type RequestDestination } from '../../schema/routing.js';
 import type { BudgetVisitor } from '../../util/budget-visitor.js';
 import type { CloseReason } from '../../wire/connection.js';
 import type { KeepaliveThread } from '../keepalive/renewer.js';
@@ -17,15 +17,14 @@ import type { Link, PushMessage } from '../links/link.js';
 import type { LinkPool, LinkPoolOptions, LinksWatcher } from '../links/links.js';
 import { type ResolvedOptions, resolveOptions, tryAsync } from './arguments.js';
 import { createRejecter } from './calls/async-stack.js';
-import type { CommandPolicy, CommandSpec } from './calls/call.js';
+import type { CommandPolicy, CommandSpec, DecodingPolicy, PlainPolicy } from './calls/call.js';
 import { Queries, type QuerySpec } from './calls/query.js';
 import { copyArgument, encodeRequestBody } from './calls/request-body.js';
-import { fullResponse, withOnReceipt } from './calls/results.js';
+import { fullResponse, responseValue, withOnReceipt } from './calls/results.js';
 import { type QueryKind, runQuery } from './calls/run-query.js';
 import { Downloads } from './chunked/downloads.js';
 import { type SplitCommand, splitCommand } from './chunked/split-command.js';
 import { Uploads } from './chunked/uploads.js';
-import { Compatibility } from './compatibility.js';
 import { IterationEnd } from './lanes/iteration-end.js';
 import { Lane } from './lanes/lane.js';
 import { type Wait, WaitVerifier } from './lanes/wait-verifier.js';
@@ -90,7 +89,6 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   readonly session: Session;
   readonly sessionKeeper: SessionKeeper;
   readonly iterationEnd: IterationEnd;
-  readonly compatibility: Compatibility = new Compatibility(this);
   readonly downloads: Downloads = new Downloads(this);
   /** If false, a command without chunked values can overtake an earlier command that has some. */
   waitsForUploads = true;
@@ -158,35 +156,54 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     }
   }
 
-  runAtCoordination<T, N extends OperationName>(
-    name: N,
-    argument: ArgumentOf<N>,
-    options: CallOptions | undefined,
-    toResult: (response: CallResponse) => T,
-    policy?: CommandPolicy,
-  ): Promise<T> {
-    return this.runAt(COORDINATION_DESTINATION, name, argument, options, toResult, policy);
-  }
-
-  /** Runs an operation in the lane of its Raft group: a command, or a read that must go through the Raft log. */
-  runAt<T, N extends OperationName>(
+  /** Runs a command or a read, as the operation's declaration requires. A read uses only the policy's `toResult`. */
+  request<N extends OperationName>(
     destination: RequestDestination,
     name: N,
     argument: ArgumentOf<N>,
     options: CallOptions | undefined,
-    toResult: (response: CallResponse) => T,
+    policy?: PlainPolicy<ResultOf<N>>,
+  ): Promise<ResultOf<N>>;
+  request<N extends OperationName, T>(
+    destination: RequestDestination,
+    name: N,
+    argument: ArgumentOf<N>,
+    options: CallOptions | undefined,
+    policy: DecodingPolicy<ResultOf<N>, T>,
+  ): Promise<T>;
+  request(
+    destination: RequestDestination,
+    name: OperationName,
+    argument: ArgumentOf<OperationName>,
+    options: CallOptions | undefined,
+    policy?: PlainPolicy | DecodingPolicy,
+  ): Promise<unknown> {
+    const toResult = policy?.toResult ?? responseValue;
+    if (OPERATIONS[name].kind === 'command')
+      return this.#runInLane(destination, name, argument, options, toResult, policy);
+    // A fenced read makes the Raft group reject older tokens from now on, which requires a log entry.
+    return options?.fence === undefined
+      ? this.#read(destination, name, argument, options, toResult)
+      : this.#runInLane(destination, name, argument, options, toResult);
+  }
+
+  #runInLane(
+    destination: RequestDestination,
+    name: OperationName,
+    argument: ArgumentOf<OperationName>,
+    options: CallOptions | undefined,
+    toResult: CommandSpec['toResult'],
     policy?: CommandPolicy,
-    kind: 'command' | 'read' = 'command',
-  ): Promise<T> {
+  ): Promise<unknown> {
     const command = tryAsync(() => {
       const resolved = this.checkCall(options, policy?.runsWhileClosing ?? policy?.spansSessions);
       const encoded =
-        kind === 'read'
-          ? encodeRequestBody(name, kind, argument)
+        OPERATIONS[name].kind === 'read'
+          ? encodeRequestBody(name, argument)
           : splitCommand(name, argument, destination.name, this.random);
       const isWhole = Buffer.isBuffer(encoded);
       if (!isWhole && policy?.copiesValues)
-        return this.runAt(destination, name, copyArgument(argument), options, toResult, {
+        return this.#runInLane(destination, name, copyArgument(argument), options, toResult, {
           ...policy,
           copiesValues: false,
         });
@@ -220,27 +237,24 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
           onUploaded: policy?.onUploaded,
           values: isWhole ? [] : encoded.values,
           split: () => splitCommand(name, argument, destination.name, this.random) as SplitCommand,
-        }) as Promise<T>;
-      return this.lane(destination.group).submit(spec, resolved) as Promise<T>;
+        });
+      return this.lane(destination.group).submit(spec, resolved);
     });
     // An extension is background work, which must not keep the process alive.
     const isLastCommand = this.#isClosing && this.sessionKeeper.isKept && name !== 'queue.extend';
     return isLastCommand ? this.sessionKeeper.awaitCommand(command) : command;
   }
 
-  readAt<T, N extends OperationName>(
+  #read(
     destination: RequestDestination,
-    name: N,
-    argument: ArgumentOf<N>,
+    name: OperationName,
+    argument: ArgumentOf<OperationName>,
     options: CallOptions | undefined,
-    toResult: (response: CallResponse) => T,
-  ): Promise<T> {
-    // A fenced read makes the Raft group reject older tokens from now on, which requires a log entry.
-    if (options?.fence !== undefined)
-      return this.runAt(destination, name, argument, options, toResult, undefined, 'read');
+    toResult: CommandSpec['toResult'],
+  ): Promise<unknown> {
     return tryAsync(() => {
       const resolved = this.checkCall(options);
-      const body = encodeRequestBody(name, 'read', argument);
+      const body = encodeRequestBody(name, argument);
       const { number: operation, isOrdered: prefersLeader = false } = OPERATIONS[name];
       const kind = { hasEffect: false, responseKind: 'reply', group: destination.group, prefersLeader } as const;
       const buildMessage: QuerySpec['buildMessage'] = (correlation, deadline_ms) => ({

@@ -4,7 +4,7 @@
  */
 
 import { encode } from '../../encoding/codec.js';
-import { ConcordError, type ErrorCode, isUnknownCommand } from '../../errors.js';
+import { ConcordError, type ErrorCode } from '../../errors.js';
 import { discountClockDrift } from '../../platform/clock.js';
 import type { ProcessIdentity, Timer } from '../../platform/env.js';
 import { CallbackTimer, type TimerHeap } from '../../platform/timer-heap.js';

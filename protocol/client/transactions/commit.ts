@@ -4,7 +4,6 @@ import { encodeCacheValue, withDecodedValue } from '../../coherence/wire.js';
 import type { FieldValue } from '../../encoding/fields.js';
 import { encodeValue } from '../../encoding/user-value.js';
 import { ConcordError } from '../../errors.js';
-import type { ResultOf } from '../../schema/operations.js';
 import { routeOperation } from '../../schema/routing.js';
 import type { AddressedJob } from '../../schema/services/queues/jobs.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues/queues.js';
@@ -21,7 +20,6 @@ import {
   describeValue,
   throwInvalid,
 } from '../session/arguments.js';
-import { responseValue } from '../session/calls/results.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { createCallEncoder } from '../session/input-limits.js';
 import type { OptionNames } from '../session/option-names.js';
@@ -143,11 +141,10 @@ export async function commitTransaction(
   const problem = findTransactionProblem(name, transaction);
   if (problem !== undefined) throwInvalid(problem);
   const destination = routeOperation('transaction.commit', name, connection.links.shards);
-  const decode = responseValue<ResultOf<'transaction.commit'>>;
   const toArgument = (newJobs: AddressedJob[]) => TRANSACTION.toTuple({ ...transaction, jobs: newJobs });
   const policy = Delivery.settlementPolicy(acks.map(({ delivery }) => delivery));
   const send = (newJobs: AddressedJob[], callOptions: CallOptions | undefined) =>
-    connection.runAt(destination, 'transaction.commit', toArgument(newJobs), callOptions, decode, policy);
+    connection.request(destination, 'transaction.commit', toArgument(newJobs), callOptions, policy);
   const committing = jobs.length === 0 ? send(jobs, options) : traceSend(connection, jobs, options, send);
   for (const { delivery } of acks) delivery.settleWithTransaction(committing);
   try {

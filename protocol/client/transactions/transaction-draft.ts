@@ -2,13 +2,11 @@
 
 import { decodeCacheValue } from '../../coherence/wire.js';
 import { ConcordError } from '../../errors.js';
-import type { ResultOf } from '../../schema/operations.js';
 import { routeOperation } from '../../schema/routing.js';
 import { type KeySnapshot, WRITE } from '../../schema/services/transactions.js';
 import type { FollowUpMessage, Message } from '../queues/types.js';
 import { checkName, throwInvalid } from '../session/arguments.js';
 import { problemOf } from '../session/calls/call-errors.js';
-import { responseValue } from '../session/calls/results.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { withSurplus } from '../session/option-names.js';
 import {
@@ -119,9 +117,8 @@ export class TransactionDraft implements Transaction {
     const connection = this.#connection;
     if (this.#call.isContended(key)) await this.#call.waitForTurn(key);
     const destination = routeOperation('line.read', key, connection.links.shards);
-    const decode = responseValue<ResultOf<'line.read'>>;
     const [value, version] = await connection
-      .runAt(destination, 'line.read', [], this.#call.remainingOptions(), decode)
+      .request(destination, 'line.read', [], this.#call.remainingOptions())
       .catch((error: unknown) => Promise.reject(toDefiniteReadError(key, error)));
     this.#parts.checks.push([key, ['version', value === null ? 0 : version]]);
     return value;

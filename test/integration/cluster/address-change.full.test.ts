@@ -43,7 +43,7 @@ describe('node addresses', () => {
     await startAll(moved);
     await using client = await connect({ nodes: moved, timeout_ms: 30_000 });
     await until('the cluster map has the new addresses', async () => {
-      const members = (await client.read('member.list', [])).value as [string, string][];
+      const members = (await client.read('member.list', [])).value;
       return members.map(([, address]) => address).join() === moved.join();
     });
   });

@@ -78,7 +78,7 @@ for (const isSecure of [false, true])
       expect(await countHeld()).to.deep.equal([1, 1, 1]);
       program.process.kill('SIGUSR2');
       expect([await program.ended, program.lines.at(-1), program.stderr]).to.deep.equal([0, 'LOCK_LOST', '']);
-      const sessions = (await other.read('session.list', [])).value as number[][];
+      const sessions = (await other.read('session.list', [])).value;
       expect(sessions.map(([id]) => `session ${id}`)).not.to.include(program.lines[0]);
       expect(await countHeld()).to.deep.equal([0, 0, 0]);
     });

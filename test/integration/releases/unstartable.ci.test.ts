@@ -132,7 +132,7 @@ describe('data on which release 0.2.0 could not start', () => {
     let job = await cluster.queue('jobs').dequeue();
     for (let i = 0; i < 100 && job === undefined; i++) job = await cluster.queue('jobs').dequeue({ wait_ms: 200 });
     expect(job?.body).to.equal(1);
-    const users = (await cluster.read('user.list', ['', 10])).value as unknown[][];
+    const users = (await cluster.read('user.list', ['', 10])).value;
     expect(users.map(([name]) => name)).to.eql(['forever']);
     for (const key of ['huge', 'deleted']) await waitForRulesSwitch(cluster, key);
     expect(await cluster.cache().get('huge')).to.equal(2);

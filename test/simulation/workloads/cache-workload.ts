@@ -395,7 +395,7 @@ export class CacheWorkload implements ClientWorkload {
     for (const key of this.#config.caches.keys) {
       const { value } = await client.read('line.find', [], { key, timeout_ms });
       if (value === null) continue;
-      const [, held, , , , waiting] = value as number[];
+      const [, held, , , , waiting] = value;
       if (held === LINE_OWNERSHIP.orphan || waiting !== 0) stuck.push(key);
     }
     return stuck;

@@ -279,7 +279,7 @@ export class LockWorkload implements ClientWorkload {
     const send = async (): Promise<CallResult<unknown>> => {
       const read = this.#usesRequestLimit ? 'lock.describe' : 'lock.find';
       const { value, ...logPosition } = await client.read(read, [name], { timeout_ms, ...fence });
-      return { output: read === 'lock.find' ? value : (value as unknown[])[0], logPosition };
+      return { output: read === 'lock.find' ? value : value?.[0], logPosition };
     };
     const description = `reads ${name}${isFenced ? ' fenced' : ''}`;
     const isHeld = () => ownHold !== undefined && this.#locks.clientHolds.isHeld(ownHold);

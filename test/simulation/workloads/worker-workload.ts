@@ -23,10 +23,7 @@ const HOST_FAILURE_PROBABILITY = 0.001;
 /** Probability that a new message is a poison message, until the seed's quota of them is used up. */
 const POISON_PROBABILITY = 0.05;
 const POLL_INTERVAL_MS = 200;
-/**
- * Error codes that workers may also receive, because a message was redelivered to another worker, or because a new
- * leader does not know yet whether any member runs Concord's first release.
- */
+/** Error codes that workers may also receive, because a message was redelivered to another worker. */
 const ALLOWED_WORKER_ERRORS: ReadonlySet<string> = new Set(['STALE_RECEIPT', 'NOT_FOUND', 'CLOSED']);
 
 export class WorkerWorkload implements ClientWorkload {
@@ -122,7 +119,7 @@ export class WorkerWorkload implements ClientWorkload {
         // Extend the deadline on progress, because a queue with a concurrency limit of 1 drains slowly.
         if (hasProgress) end = time.now() + timeout_ms;
         const { value } = await client.read('queue.peek', ['', 9, 0, 1], { queue, timeout_ms });
-        const [remaining] = value as unknown[][];
+        const [remaining] = value;
         if (remaining === undefined) break;
         if (time.now() > end)
           throw new InvariantViolation(`message ${remaining[0]} of ${queue} is stuck in state ${remaining[1]}`);

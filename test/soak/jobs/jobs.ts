@@ -224,7 +224,7 @@ async function replaceMember(
 
 async function listMembers(control: Cluster): Promise<string[]> {
   const { value } = await control.read('member.list', [], { timeout_ms: DRAIN_TIMEOUT_MS });
-  return (value as string[][]).filter(([, , , state]) => state === 'member').map(([id = '']) => id);
+  return value.filter(([, , , state]) => state === 'member').map(([id = '']) => id);
 }
 
 /** Consumes and acknowledges all remaining messages. Returns the time at which all queues were empty. */
@@ -265,7 +265,7 @@ class SessionTracker {
   async poll(timeout_ms: number): Promise<void> {
     const requestedAt = now();
     const { value } = await this.#client.read('session.list', [], { timeout_ms });
-    for (const [id] of value as [number][]) this.#lastSeenAt.set(id, requestedAt);
+    for (const [id] of value) this.#lastSeenAt.set(id, requestedAt);
   }
 
   /** True if the session may have ended by the time `by`, because it was not seen alive after that time. */

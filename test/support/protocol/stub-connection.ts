@@ -1,5 +1,6 @@
 /** A connection for testing the client library's request builders without a cluster. */
-import { Compatibility } from '../../../protocol/client/session/compatibility.js';
+import type { DecodingPolicy, PlainPolicy } from '../../../protocol/client/session/calls/call.js';
+import { responseValue } from '../../../protocol/client/session/calls/results.js';
 import type { ClusterConnection } from '../../../protocol/client/session/connection.js';
 import type { CallOptions, CallResponse } from '../../../protocol/client/session/types.js';
 import type { ArgumentOf, OperationName } from '../../../protocol/schema/operations.js';
@@ -15,15 +16,15 @@ export type Responder = (
 
 /** Returns a connection that passes both commands and reads to `respond`. */
 export function stubConnection(respond: Responder, members: Partial<ClusterConnection> = {}): ClusterConnection {
-  const send: ClusterConnection['readAt'] = async (destination, name, argument, options, toResult) =>
-    toResult(await respond(destination, name, argument, options));
-  const compatibility = new Compatibility({
-    runAt: send,
-    readAt: send,
-    downloads: members.downloads ?? stub({}),
-    links: { all: [] },
-    timers: { now: () => 0 },
-    settings: { timeout_ms: 5000 },
+  const request = async (...[destination, name, argument, options, policy]: [...Parameters<Responder>, Policy?]) =>
+    (policy?.toResult ?? responseValue)(await respond(destination, name, argument, options));
+  return stub({
+    request: request as ClusterConnection['request'],
+    downloads: stub({}),
+    timers: stub({ now: () => 0 }),
+    settings: stub({ timeout_ms: 5000, telemetry: undefined }),
+    ...members,
   });
-  return stub({ runAt: send, readAt: send, compatibility, ...members });
 }
+
+type Policy = PlainPolicy | DecodingPolicy;

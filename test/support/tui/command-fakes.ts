@@ -53,8 +53,6 @@ export function withoutRequestId(argument: unknown): Record<string, unknown> {
 /** Responses by operation or admin request name: a value, an error, or a function of the request. */
 export type PresetResponses = Record<string, unknown>;
 
-/** Without a preset response, these are rejected as unknown. For `queue.jobs`, the library then sends older reads. */
-const TRANSLATED_READS = ['queue.jobs', 'queue.lookup'];
 /** The search for a BullMQ queue of the same name. Without a preset response, it fails and is not recorded. */
 const ADVISORY_READS = ['queue.list'];
 
@@ -85,15 +83,12 @@ export class FakeCluster implements Cluster {
     return routeQueue(name, this.groups.length - 1).group;
   }
 
-  command(name: string, argument: unknown, options?: OperationOptions): Promise<CallResponse> {
-    return this.#respond({ name, argument, options }, 's0');
+  command<R>(name: string, argument: unknown, options?: OperationOptions): Promise<CallResponse<R>> {
+    return this.#respond({ name, argument, options }, 's0') as Promise<CallResponse<R>>;
   }
 
-  /** Without a preset response to a `describe` or `inspect` read, the fake acts as release 0.8.0, which has neither. */
-  read(name: string, argument: unknown, options?: OperationOptions): Promise<CallResponse> {
-    if (/\.(describe|inspect)$/.test(name) && !(name in this.#responses))
-      return Promise.reject(new ConcordError('UNKNOWN_COMMAND'));
-    return this.#respond({ name, argument, options }, 's0');
+  read<R>(name: string, argument: unknown, options?: OperationOptions): Promise<CallResponse<R>> {
+    return this.#respond({ name, argument, options }, 's0') as Promise<CallResponse<R>>;
   }
 
   admin(name: string, argument: unknown, options?: CallOptions): Promise<CallResponse> {
@@ -120,7 +115,7 @@ export class FakeCluster implements Cluster {
         options?.onReceipt?.(receipt);
         return receipt;
       },
-      { settings: stub({ telemetry: undefined }), links: stub({ shards: this.groups.length - 1 }), watch() {} },
+      { links: stub({ shards: this.groups.length - 1 }), watch() {} },
     );
     const consume = async (options: ConsumeOptions = {}) => {
       const { n, wait_ms, visibility_ms } = options;
@@ -140,7 +135,7 @@ export class FakeCluster implements Cluster {
   flow(root: FlowJob, options?: CallOptions): Promise<FlowResult> {
     const connection = stubConnection(
       ({ name: queue }, name, argument) => this.command(name, argument, { ...options, queue }),
-      { settings: stub({ telemetry: undefined }), links: stub({ shards: this.groups.length - 1 }) },
+      { links: stub({ shards: this.groups.length - 1 }) },
     );
     return addFlow(connection, root, options);
   }
@@ -210,7 +205,7 @@ export class FakeCluster implements Cluster {
       const counts = { ready, delayed: delayed - blocked, blocked, taken, dead, completed: 0, oldest_ms, workers };
       return { ...found, value: Object.entries(counts) };
     }
-    if ([...TRANSLATED_READS, ...ADVISORY_READS].includes(request.name) && !(request.name in this.#responses))
+    if (ADVISORY_READS.includes(request.name) && !(request.name in this.#responses))
       throw new ConcordError('UNKNOWN_COMMAND');
     this.requests.push(request);
     const response = this.#responses[request.name];

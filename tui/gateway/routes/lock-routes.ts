@@ -87,7 +87,7 @@ export const LOCK_ROUTES = [
     }),
     async run({ cluster, name, options }) {
       const response = await cluster.read('lock.find', [name], options);
-      const lock = response.value === null ? undefined : decodeLock(response);
+      const lock = response.value === null ? undefined : decodeLock(response.value);
       return {
         token: lock?.holderCount ? lock.token : null,
         holders: lock?.holders.map((holder) => ({ ...describeParty(holder), note: holder.note })) ?? [],

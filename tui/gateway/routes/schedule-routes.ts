@@ -4,7 +4,6 @@ import { administerQueue, BullMQAdmin } from '../../../protocol/client/admin/bul
 import { isBullMQQueue } from '../../../protocol/client/admin/bullmq-detection.js';
 import { decodeSchedule } from '../../../protocol/client/queues/schedules.js';
 import type { Schedule } from '../../../protocol/client/types.js';
-import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { SCHEDULE } from '../../../protocol/schema/services/queues/queue-fields.js';
 import { SCHEDULE_STATES } from '../../../protocol/schema/services/queues/schedules.js';
 import { SCHEDULER_ADVICE } from '../../commands/definitions/queues/bullmq-queues.js';
@@ -65,7 +64,7 @@ async function* listSchedules(
   for (let cursor = after; !isPastNative;) {
     const position = cursor && (cursor.slice(NATIVE.length) || '\0');
     const { value } = await cluster.read('schedule.list', [position, PAGE_LENGTH_MAX], { ...options, queue: name });
-    const rows = value as ResultOf<'schedule.list'>;
+    const rows = value;
     if (rows.length === 0) break;
     for (const row of rows) {
       const schedule = decodeSchedule(row);

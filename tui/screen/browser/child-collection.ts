@@ -1,6 +1,5 @@
 /** The browser's list of the children of a flow's parent. Each child opens the details of its job. */
 
-import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { CHILD_PAGE, CHILD_ROW } from '../../../protocol/schema/services/queues/flows.js';
 import type { Collection, ListItem } from './collection.js';
 import { jobLink, stateText } from './job-details.js';
@@ -25,7 +24,7 @@ export function createChildCollection(parentQueue: string, parentId: number): Co
           ...options,
           queue: parentQueue,
         });
-        const page = value as ResultOf<'queue.children'>;
+        const page = value;
         const rows = page === null ? [] : CHILD_PAGE.toFields(page).rows.map(CHILD_ROW.toFields);
         if (rows.length === 0) return;
         const items = rows.map(

@@ -1,6 +1,5 @@
 /** The browser's list of elections. The cluster stores an election only as an exclusive lock whose note is JSON. */
 
-import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { LISTED_LOCK } from '../../../protocol/schema/services/locks.js';
 import { formatCount } from '../../format/format.js';
 import type { Collection, ListItem } from './collection.js';
@@ -23,7 +22,7 @@ export const ELECTION_COLLECTION: Collection = {
     for await (const locks of lockPages(unfiltered(request))) {
       const elections = locks.map(LISTED_LOCK.toFields).map(async ({ name, waiters }): Promise<ListItem[]> => {
         const response = await request.cluster.read('election.leader', [name, null], request.options);
-        const [token, client = '', note] = (response.value as ResultOf<'election.leader'>) ?? [];
+        const [token, client = '', note] = response.value ?? [];
         const value = parseJson(note);
         if (value === undefined) return [];
         const cells = [name, client, String(token), formatCount(waiters), valueText(value)];

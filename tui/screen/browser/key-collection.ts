@@ -14,7 +14,6 @@ import { createClientLookup } from './optional-reads.js';
 import { matchingShardPages } from './paged-rows.js';
 import { valueBlock } from './value-text.js';
 
-type KeyRow = ResultOf<'line.keys'>[number];
 type StoredKey = NonNullable<Awaited<ReturnType<typeof findKey>>>;
 
 /** A node that does not report its copy of a key within this time is skipped. */
@@ -38,7 +37,7 @@ export const KEY_COLLECTION: Collection = {
     const { cluster, options, pageRows } = request;
     const readPage = async (group: string, after: string) => {
       const { value } = await cluster.read('line.keys', ['', after, pageRows, true], { ...options, group });
-      return value as KeyRow[];
+      return value;
     };
     for await (const rows of matchingShardPages(request, readPage)) {
       const names = rows.flatMap(([key, hasValue]) => (hasValue === false ? [] : [key]));
@@ -104,11 +103,9 @@ export const KEY_COLLECTION: Collection = {
 async function findKey({ cluster, options }: ClusterRequest, key: string) {
   const { value, group: shard } = await cluster.read('line.find', [], { ...options, key });
   if (value === null) return null;
-  const { version, ownership, sharers, bytes, ttl_ms } = LINE_STATUS.toFields(
-    value as NonNullable<ResultOf<'line.find'>>,
-  );
+  const { version, ownership, sharers, bytes, ttl_ms } = LINE_STATUS.toFields(value);
   const binding = await cluster.read('line.binding', [], { ...options, key });
-  const session = binding.value as ResultOf<'line.binding'>;
+  const session = binding.value;
   return { key, shard, session, version, ownership, sharers: sharers.length, bytes, ttl_ms };
 }
 
@@ -143,7 +140,7 @@ async function readValue(
 }
 
 async function readThroughLog({ cluster, options }: ClusterRequest, key: string) {
-  const [bytes, version] = (await cluster.command('line.read', [], { ...options, key })).value as ResultOf<'line.read'>;
+  const [bytes, version] = (await cluster.command('line.read', [], { ...options, key })).value;
   return bytes === null ? undefined : { value: decodeCacheValue(bytes), version };
 }
 

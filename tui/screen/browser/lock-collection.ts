@@ -52,7 +52,7 @@ export function lockPages(request: ListRequest): AsyncGenerator<LockListRow[]> {
     const response = await (after === ''
       ? cluster.read('lock.list', ['*', 0, pageRows], options)
       : cluster.read('lock.list', ['*', 0, pageRows, after], options));
-    return response.value as LockListRow[];
+    return response.value;
   };
   return matchingPages(request, readPage);
 }

@@ -1,9 +1,9 @@
 /** The browser's list of the schedules of all queues, and the details of each. */
 
+import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { isBullMQQueue, unlessCode } from '../../../protocol/client/admin/bullmq-detection.js';
 import { decodeSchedule } from '../../../protocol/client/queues/schedules.js';
 import type { Schedule } from '../../../protocol/client/types.js';
-import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { formatExactMs } from '../../../protocol/schema/services/command-format.js';
 import { bullMQKeyOf } from '../../../protocol/schema/services/queues/bullmq-format.js';
 import { formatAge } from '../../format/format.js';
@@ -38,7 +38,7 @@ export const SCHEDULE_COLLECTION: Collection = {
           queue,
         },
       );
-      const items = (value as ResultOf<'schedule.list'>).map((row) => toItem(queue, decodeSchedule(row)));
+      const items = value.map((row) => toItem(queue, decodeSchedule(row)));
       return items.length > 0 ? items : await readBullMQSchedulers(request, queue, '');
     }),
   async describe({ cluster, options }, id) {
@@ -75,7 +75,7 @@ async function readBullMQSchedulers(
   for (let cursor: string | undefined = after; cursor !== undefined;) {
     const read = cluster.read('line.keys', [prefix, cursor, pageRows], { ...options, group: cluster.groupOf(queue) });
     // The prefix is INVALID if it is longer than any key.
-    const rows = ((await unlessCode(read, 'FORBIDDEN', 'INVALID'))?.value ?? []) as ResultOf<'line.keys'>;
+    const rows: ResultOf<'line.keys'> = (await unlessCode(read, 'FORBIDDEN', 'INVALID'))?.value ?? [];
     const keys = rows.flatMap(([key, hasValue]) => (hasValue === false ? [] : [key]));
     if (keys.length > 0)
       return keys.map((key) => ({

@@ -1,5 +1,3 @@
-/** The browser's list of the sessions that watch a key or a key prefix. */
-import type { ResultOf } from '../../../protocol/schema/operations.js';
 import type { Collection } from './collection.js';
 import { createClientLookup } from './optional-reads.js';
 import { matchingItems, matchingShardPages, unfiltered } from './paged-rows.js';
@@ -22,7 +20,7 @@ export const WATCHER_COLLECTION: Collection = {
     const readPage = async (group: string, after: string) => {
       const [afterSession = 0, afterId = 0] = after.split(':').map(Number);
       const { value } = await cluster.read('watch.list', [afterSession, afterId, pageRows], { ...options, group });
-      return (value as ResultOf<'watch.list'>).map(
+      return value.map(
         ([session, id, target, isPrefix]) => [`${pad(session)}:${pad(id)}`, { session, target, isPrefix }] as const,
       );
     };

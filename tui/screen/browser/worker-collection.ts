@@ -1,5 +1,3 @@
-/** The browser's list of workers: for each queue, the sessions that have its jobs in flight or wait for jobs. */
-import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { formatCount } from '../../format/format.js';
 import type { Collection, ListItem } from './collection.js';
 import { createClientLookup } from './optional-reads.js';
@@ -21,7 +19,7 @@ export const WORKER_COLLECTION: Collection = {
     const findClient = createClientLookup(request);
     const readPage = async (queue: string, after: string) => {
       const { value } = await cluster.read('queue.workers', [Number(after), pageRows], { ...options, queue });
-      const items = (value as ResultOf<'queue.workers'>).map(
+      const items = value.map(
         async ([session, taken, isWaiting]): Promise<ListItem> => ({
           id: `${queue} ${session}`,
           cursor: String(session),

@@ -52,7 +52,7 @@ export function listJobs(
       'INVALID',
       'only dead and completed jobs are ordered by their finish, and completed jobs always are',
     );
-  // Until the switch, completed jobs are in their events. This error makes the client fall back to `queue.completed`.
+  // Until the switch, completed jobs are in their events.
   if (now.rulesVersion < RULES_V5) return rejection('UNKNOWN_COMMAND');
   const { retention } = lifecycle;
   // An empty list would hide that the queue retains nothing.

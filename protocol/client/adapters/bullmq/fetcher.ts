@@ -225,10 +225,7 @@ export class Fetcher {
   }
 
   /** Fetches jobs. If another worker has taken them, the command waits on, and BullMQ's next wait adopts it. */
-  async #fetchOrWait(
-    most: number,
-    onSent: (sent_ms: number) => void,
-  ): Promise<WorkResponse> {
+  async #fetchOrWait(most: number, onSent: (sent_ms: number) => void): Promise<WorkResponse> {
     const replaced = this.#idleWait.replace();
     try {
       return await new Promise((resolve, reject) => {

@@ -124,18 +124,23 @@ export class NativeQueue {
   ): Promise<ResultOf<N>> {
     // On Redis, a worker has its own connection, so its calls never wait behind the jobs that its process adds.
     const { isWorker } = this.connection;
-    const response = await (this.cluster as Client).command(
+    return await (this.cluster as Client).request(
       name,
       argument,
       { ...options, queue: this.name },
-      isWorker,
-      isWorker ? { uploadOrder: this.pipeline, ...listeners } : listeners,
+      {
+        isUnbatched: true,
+        isUrgent: isWorker,
+        uploadOrder: isWorker ? this.pipeline : undefined,
+        // A processor can crash its process, which counts as a failure only if the job's arrival is confirmed.
+        confirmsEagerly: name === 'bullmq.work',
+        ...listeners,
+      },
     );
-    return response.value as ResultOf<N>;
   }
 
   async read<N extends OperationName>(name: N, argument: ArgumentOf<N>, queue = this.name): Promise<ResultOf<N>> {
-    return (await this.cluster.read(name, argument, { ...this.options, queue })).value as ResultOf<N>;
+    return (await this.cluster.read(name, argument, { ...this.options, queue })).value;
   }
 
   /** Returns the value that `stored` refers to, or `stored` itself (see `Downloads.load`). */

@@ -122,7 +122,7 @@ export function createWorkerMethods(
     // A large state is not delivered with its job.
     const saved = decodeSavedState(state === null ? (await readJob(queue, jobId, ['saved']))?.parts[0] : state);
     if (workerId !== undefined) {
-      const client = queue.cluster as Partial<Client>;
+      const client = queue.cluster as Client;
       // The session can already be ending, and the job's result could not be stored.
       if (client.isClosing) {
         await giveBack(job, token);

@@ -70,7 +70,7 @@ export class JobEventReader {
   async read(signal: AbortSignal): Promise<void> {
     const retrier = new Retrier(this.#connection, this.#call);
     if (this.#job !== undefined)
-      this.#job = await new JobResolver(this.#connection.compatibility, () => this.#target).run(
+      this.#job = await new JobResolver(this.#connection, () => this.#target).run(
         this.#job,
         { signal },
         async (id) => id,

@@ -1,4 +1,5 @@
 /** Implements `queue.result()`. A call that waits is one subscription, which the leader ends with the job's status. */
+
 import { ConcordError } from '../../../errors.js';
 import { CallbackTimer } from '../../../platform/timer-heap.js';
 import { parseReference } from '../../../schema/chunked-values.js';
@@ -9,6 +10,7 @@ import { onAbort } from '../../session/abort.js';
 import { checkOptions, checkWaitMs } from '../../session/arguments.js';
 import { abandonedQueryError } from '../../session/calls/call-errors.js';
 import type { ClusterConnection } from '../../session/connection.js';
+import { startOwnDeadline } from '../../session/deadlines.js';
 import { checkErrorHandler } from '../../session/long-running-calls.js';
 import type { CallOptions, LongRunningOptions } from '../../session/types.js';
 import { loadEventResult } from '../chunked/results.js';
@@ -56,8 +58,8 @@ export async function getJobResult(
   checkErrorHandler(onError);
   const { signal, node, fence, tracer, onReceipt } = connection.checkCall(options);
   const lookUp = () =>
-    connection.compatibility.request(target, 'queue.report', [id], options).then((report) => decodeLookup(id, report));
-  const remaining = wait === 0 ? connection.compatibility.startOwnDeadline(options) : () => options;
+    connection.request(target, 'queue.report', [id], options).then((report) => decodeLookup(id, report));
+  const remaining = wait === 0 ? startOwnDeadline(connection, options) : () => options;
   const withResult = async ({ status, reference }: JobLookup) => {
     if (status === undefined || reference === undefined) return status;
     const result = await loadEventResult(connection.downloads, target, reference, remaining());

@@ -3,7 +3,7 @@ import { ConcordError } from '../../../errors.js';
 import type { ResultOf } from '../../../schema/operations.js';
 import type { RequestDestination } from '../../../schema/routing.js';
 import { FLOW_SERVICE } from '../../../schema/services/queues/flows.js';
-import type { Compatibility } from '../../session/compatibility.js';
+import type { ClusterConnection } from '../../session/connection.js';
 import type { CallOptions } from '../../session/types.js';
 
 export type ChildRow = NonNullable<ResultOf<'queue.children'>>[1][number];
@@ -16,14 +16,14 @@ export interface ChildPage {
 
 /** Yields no further page if the job has completed or is gone. A job without children has one empty page. */
 export async function* readChildPages(
-  compatibility: Compatibility,
+  connection: ClusterConnection,
   target: RequestDestination,
   id: number,
   options: CallOptions | undefined,
   pageSize = FLOW_SERVICE.limits.flow_jobs_max.value,
 ): AsyncGenerator<ChildPage, undefined> {
   for (let offset = 0; ;) {
-    const page = await compatibility.request(target, 'queue.children', [id, offset, pageSize], options);
+    const page = await connection.request(target, 'queue.children', [id, offset, pageSize], options);
     if (page === null) return;
     const [total, rows] = page;
     yield { total, rows };

@@ -4,7 +4,7 @@ import { ConcordError } from '../../../errors.js';
 import type { RequestDestination } from '../../../schema/routing.js';
 import { JOB_ERROR, JOB_ROW } from '../../../schema/services/queues/job-admin.js';
 import { isChildRemoval } from '../../../wire/released-texts.js';
-import type { Compatibility } from '../../session/compatibility.js';
+import type { ClusterConnection } from '../../session/connection.js';
 import type { CallOptions } from '../../session/types.js';
 import { readChildPages } from './child-pages.js';
 
@@ -17,26 +17,26 @@ interface FlowAttributes {
 
 /** One call of `retryFlow()` or `cancelFlow()`. All queues of a flow are in the shard of `target`. */
 export class FlowAdmin {
-  readonly #compatibility: Compatibility;
+  readonly #connection: ClusterConnection;
   readonly #target: RequestDestination;
   readonly #options: CallOptions | undefined;
 
-  constructor(compatibility: Compatibility, target: RequestDestination, options: CallOptions | undefined) {
-    this.#compatibility = compatibility;
+  constructor(connection: ClusterConnection, target: RequestDestination, options: CallOptions | undefined) {
+    this.#connection = connection;
     this.#target = target;
     this.#options = options;
   }
 
   async cancel(id: number): Promise<number> {
     const { levels } = await this.#readFlow(id);
-    return await this.#compatibility.request(this.#target, 'queue.discard_many', [levels.flat()], this.#options);
+    return await this.#connection.request(this.#target, 'queue.discard_many', [levels.flat()], this.#options);
   }
 
   async retry(id: number): Promise<number> {
     const { levels, parentsOfRemoved } = await this.#readFlow(id);
     await this.#checkParents(parentsOfRemoved, 0, isChildRemoval);
     const childrenFirst = levels.reverse().flat();
-    const count = await this.#compatibility.request(this.#target, 'queue.retry_many', [childrenFirst], this.#options);
+    const count = await this.#connection.request(this.#target, 'queue.retry_many', [childrenFirst], this.#options);
     // If a parent was already dead when its child was removed, only the retry shows whether it needs that child.
     await this.#checkParents(parentsOfRemoved, count, () => true);
     return count;
@@ -73,7 +73,7 @@ export class FlowAdmin {
       const children: JobKey[] = [];
       const [queue, parentId] = parent;
       const target = { ...this.#target, name: queue };
-      for await (const { rows } of readChildPages(this.#compatibility, target, parentId, this.#options))
+      for await (const { rows } of readChildPages(this.#connection, target, parentId, this.#options))
         for (const [childQueue, childId, state] of rows)
           if (state !== 'removed' && state !== 'completed') children.push([childQueue, childId]);
           else if (state === 'removed' && !parentsOfRemoved.includes(parent)) parentsOfRemoved.push(parent);
@@ -101,7 +101,7 @@ export class FlowAdmin {
   /** Returns undefined if the job has completed or is gone. */
   async #readJob(key: JobKey) {
     const [name, id] = key;
-    const row = await this.#compatibility.request({ ...this.#target, name }, 'queue.get', [id], this.#options);
+    const row = await this.#connection.request({ ...this.#target, name }, 'queue.get', [id], this.#options);
     if (row === null) return undefined;
     const { state, error, attributes } = JOB_ROW.toFields(row);
     const reason = error === null ? '' : JOB_ERROR.toFields(error).reason;

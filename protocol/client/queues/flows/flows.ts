@@ -3,16 +3,15 @@
 import { parseReference } from '../../../schema/chunked-values.js';
 import { describeTagMismatch, findForbiddenOption } from '../../../schema/flow-rules.js';
 import { decodeResult } from '../../../schema/job-results.js';
-import type { ResultOf } from '../../../schema/operations.js';
 import { type RequestDestination, routeQueue } from '../../../schema/routing.js';
 import { DEAD_CHILD_POLICIES, FLOW_SERVICE } from '../../../schema/services/queues/flows.js';
 import type { JobOptionEntry } from '../../../schema/services/queues/job-options.js';
 import { ADD_RESULT, type AddressedJob, COMMIT_RESULT } from '../../../schema/services/queues/jobs.js';
 import { checkName, describeValue, readNow, throwInvalid } from '../../session/arguments.js';
 import { PRODUCER_POLICY } from '../../session/calls/call.js';
-import { responseValue } from '../../session/calls/results.js';
 import { rereadIfGone } from '../../session/chunked/downloads.js';
 import type { ClusterConnection } from '../../session/connection.js';
+import { startOwnDeadline } from '../../session/deadlines.js';
 import { createCallEncoder, type Encode } from '../../session/input-limits.js';
 import type { CallOptions } from '../../session/types.js';
 import { encodeJob } from '../job-options.js';
@@ -33,9 +32,8 @@ export async function addFlow(
   const { jobs, parentIndexes } = encodeFlow(root);
   const rootQueue = root.queue;
   const target = routeQueue(rootQueue, connection.links.shards);
-  const decode = responseValue<ResultOf<'queue.commit'>>;
   const committed = await traceSend(connection, jobs, options, (traced, callOptions) =>
-    connection.runAt(target, 'queue.commit', [[], traced], callOptions, decode, PRODUCER_POLICY),
+    connection.request(target, 'queue.commit', [[], traced], callOptions, PRODUCER_POLICY),
   );
   const added = COMMIT_RESULT.toFields(committed).added.map(ADD_RESULT.toFields);
   const { id: rootId = 0, status } = added[0] ?? {};
@@ -129,9 +127,9 @@ export async function listChildren<Result>(
   id: number,
   options?: CallOptions,
 ): Promise<ChildJob<Result>[]> {
-  const remaining = connection.compatibility.startOwnDeadline(QUEUE_OPTION_NAMES.children.check(options));
+  const remaining = startOwnDeadline(connection, QUEUE_OPTION_NAMES.children.check(options));
   return await rereadIfGone(async () => {
-    const pages = readChildPages(connection.compatibility, target, id, remaining());
+    const pages = readChildPages(connection, target, id, remaining());
     const children: ChildJob<Result>[] = [];
     for (const [queue, childId, state, stored, error] of await collectChildren(target.name, id, pages)) {
       const result =

@@ -6,7 +6,6 @@ import type { RequestDestination } from '../../../schema/routing.js';
 import { ACK_STATUS } from '../../../schema/services/queues/queue-model.js';
 import { QUEUE_SERVICE } from '../../../schema/services/queues/queues.js';
 import { ACK_POLICY } from '../../session/calls/call.js';
-import { responseValue } from '../../session/calls/results.js';
 import type { CallOptions } from '../../session/types.js';
 import type { DeliveryKey, InFlightMessages } from './in-flight-messages.js';
 
@@ -64,14 +63,7 @@ export class AckBatcher {
     this.#commandsInFlight++;
     try {
       const keys = batch.map(({ key }) => key);
-      const results = await connection.runAt(
-        this.#target,
-        'queue.ack',
-        [keys, []],
-        this.#options,
-        responseValue<AckResults>,
-        ACK_POLICY,
-      );
+      const results = await connection.request(this.#target, 'queue.ack', [keys, []], this.#options, ACK_POLICY);
       for (const [i, { key, resolve, reject }] of batch.entries()) {
         const failure = toAckError(this.#target.name, key, results[i]);
         if (failure === undefined) resolve({ late: isLateAck(results[i]) });

@@ -24,7 +24,7 @@ import { createCallEncoder, type Encode } from '../../session/input-limits.js';
 import { callOptionNames, withSurplus } from '../../session/option-names.js';
 import { OptionalPromise } from '../../session/optional-promise.js';
 import type { EndOfCode } from '../../session/session-keeper.js';
-import type { CallOptions, CallResponse } from '../../session/types.js';
+import type { CallOptions } from '../../session/types.js';
 import type { ChildJob } from '../flows/child-job.js';
 import { type EncodedChildren, joinChildren, listChildren } from '../flows/flows.js';
 import { decodeHeaders, type JobHeaders } from '../job-headers.js';
@@ -157,7 +157,7 @@ export class Delivery<Job> implements Message<Job> {
   async loadBody(options: CallOptions): Promise<void> {
     if (this.#reference === undefined) return;
     const { connection, target } = this.#context;
-    const body = await new QueueInspector(connection.compatibility, target).loadBody(this.id, this.#reference, options);
+    const body = await new QueueInspector(connection, target).loadBody(this.id, this.#reference, options);
     this.#reference = undefined;
     if (body) this.body = decodeBody(body) as Job;
     else {
@@ -314,7 +314,7 @@ export class Delivery<Job> implements Message<Job> {
     for (const job of jobs) job.#markSettleRequested();
     const receipts = jobs.map((job) => job.#deliveryKey);
     // After a timeout, the client keeps sending the command.
-    await connection.runAt(target, 'queue.return', [receipts], undefined, () => {}, ACK_POLICY).catch(() => {});
+    await connection.request(target, 'queue.return', [receipts], undefined, ACK_POLICY).catch(() => {});
   }
 
   children<Result>(options?: CallOptions, ...surplus: unknown[]): Promise<ChildJob<Result>[]> {
@@ -387,7 +387,7 @@ export class Delivery<Job> implements Message<Job> {
     ];
     const fields =
       delivered === null
-        ? connection.compatibility.request(target, 'queue.state', receipt, options)
+        ? connection.request(target, 'queue.state', receipt, options)
         : Promise.resolve(delivered === undefined ? [] : (decode(delivered) as SavedStateField[]));
     this.#savedState = fields.then(toSavedState, (error: unknown) => {
       this.#savedState = undefined;
@@ -402,7 +402,7 @@ export class Delivery<Job> implements Message<Job> {
     const { connection, target } = this.#context;
     const argument = toPairs<JobUpdateField>({ id: this.id, delivery: this.deliveries, ...change });
     try {
-      return fromPairs(await connection.compatibility.request(target, 'queue.update', argument, options, policy));
+      return fromPairs(await connection.request(target, 'queue.update', argument, options, policy));
     } catch (error) {
       if (!this.isSettleRequested) this.#onError(error);
       throw error;
@@ -429,7 +429,7 @@ export class Delivery<Job> implements Message<Job> {
       this.beforeSettling();
       this.#markSettleRequested();
       return traceSend(connection, jobs, options, (traced, callOptions) =>
-        connection.compatibility.request(
+        connection.request(
           target,
           'queue.spawn',
           [this.id, this.deliveries, counts, traced],
@@ -524,7 +524,7 @@ export class Delivery<Job> implements Message<Job> {
   #sendRelease(): void {
     const { connection, target } = this.#context;
     const { name, argument } = settlements.nack(this.#deliveryKey, { release: true });
-    connection.runAt(target, name, argument, undefined, () => {}, ACK_POLICY).catch(() => {});
+    connection.request(target, name, argument, undefined, ACK_POLICY).catch(() => {});
   }
 
   #settleOrWarn<T>(method: string, state: 'done' | 'returned', run: () => Promise<T>): Promise<T> {
@@ -578,14 +578,10 @@ export class Delivery<Job> implements Message<Job> {
     const { connection, target } = this.#context;
     if (name !== 'queue.extend') this.beforeSettling();
     if (OPERATIONS[name].returnsJob) this.beforeReturning(name === 'queue.reject');
-    const reply = connection.compatibility.call(
-      target,
-      name,
-      argument,
-      options,
-      ({ value }: CallResponse) => onResult(toResult(value)),
-      name === 'queue.extend' ? policy : Delivery.settlementPolicy([this], policy),
-    );
+    const reply = connection.request(target, name, argument, options, {
+      ...(name === 'queue.extend' ? policy : Delivery.settlementPolicy([this], policy)),
+      toResult: ({ value }) => onResult(toResult(value)),
+    });
     if (policy.spansSessions) this.#markSettleRequested();
     return reply;
   }

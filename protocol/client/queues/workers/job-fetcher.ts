@@ -9,7 +9,6 @@ import type { ArgumentOf } from '../../../schema/operations.js';
 import { CONFIRMATION_MS_MAX } from '../../../schema/services/queues/queue-delivery.js';
 import { QUEUE_SERVICE } from '../../../schema/services/queues/queues.js';
 import { timeoutWithWait, tryAsync } from '../../session/arguments.js';
-import { responseValue } from '../../session/calls/results.js';
 import type { CallResponse } from '../../session/types.js';
 import type { DeliveryFields, QueueContext } from './delivery.js';
 import { PREFETCH_TIMES_MS } from './prefetched-jobs.js';
@@ -118,7 +117,7 @@ export class JobFetcher<Job> {
   confirmCancellation(): Promise<unknown> | undefined {
     const { connection, target } = this.#context;
     if (!this.#isFetching || !connection.lane(target.group).canSendNow) return undefined;
-    return tryAsync(() => connection.compatibility.request(target, 'queue.work', [[], 0, 0, 0, false], undefined));
+    return tryAsync(() => connection.request(target, 'queue.work', [[], 0, 0, 0, false], undefined));
   }
 
   async #run(limit: number, prefetches: boolean): Promise<void> {
@@ -156,10 +155,10 @@ export class JobFetcher<Job> {
       wait_ms,
     );
     const options = { timeout_ms, signal: this.#abort.signal };
-    const decode = (response: CallResponse) =>
-      responseValue<DeliveryFields[]>(response).map((message) => this.#host.createTask(message));
+    const toResult = ({ value }: CallResponse<DeliveryFields[]>) =>
+      value.map((message) => this.#host.createTask(message));
     // Confirm the arrival of jobs before their handlers run, because a handler can block the event loop or crash.
-    const policy = { confirmsEagerly: true, onPending: () => this.#onPending(jobs) };
+    const policy = { confirmsEagerly: true, onPending: () => this.#onPending(jobs), toResult };
     const argument: ArgumentOf<'queue.work'> = [
       jobs.map(({ task, result }) => [task.id, task.deliveries, result]),
       limit,
@@ -167,7 +166,7 @@ export class JobFetcher<Job> {
       prefetches ? PREFETCH_TIMES_MS.reserved : this.#visibility_ms,
       prefetches,
     ];
-    const response = connection.runAt(target, 'queue.work', argument, options, decode, policy);
+    const response = connection.request(target, 'queue.work', argument, options, policy);
     connection.lane(target.group).flush();
     return response;
   }

@@ -30,7 +30,7 @@ export class RetentionCheck {
 
   async #fetchSetting(): Promise<boolean> {
     try {
-      const status = await this.#connection.compatibility.request(this.#target, 'queue.find', [], undefined);
+      const status = await this.#connection.request(this.#target, 'queue.find', [], undefined);
       const isEnabled = QUEUE_STATUS.toFields(status).keep_ms > 0;
       if (isEnabled) this.#cachedUntil_ms = this.#connection.timers.now() + RETENTION_CACHE_TTL_MS.on;
       return isEnabled;

@@ -301,7 +301,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
     const { connection, target } = this.#context;
     const argument: ArgumentOf<'queue.progress'> = [this.id, this.deliveries, checkJobValueSize('progress', value)];
     try {
-      await connection.runAt(target, 'queue.progress', argument, options, () => {});
+      await connection.request(target, 'queue.progress', argument, options);
     } catch (error) {
       if (!this.#isSettled()) throw error;
     }

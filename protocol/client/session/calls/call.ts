@@ -27,10 +27,10 @@ export interface Carrier extends Call {
   withdraw(member: Call): boolean;
 }
 
-/** How a command handles cancellation, late results and the end of its session. */
-export interface CommandPolicy {
+/** How a command handles cancellation, late results and the end of its session. `R` is its declared result. */
+export interface CommandPolicy<R = unknown> {
   /** Receives a result that arrives after the call was cancelled or timed out. */
-  readonly onLateResult?: ((response: CallResponse) => void) | undefined;
+  readonly onLateResult?: ((response: CallResponse<R>) => void) | undefined;
   /** If true, the command goes to the leader and runs even if the caller cancels, which only stops the waiting. */
   readonly mustRun?: boolean | undefined;
   /** If true, the client sends the confirmation of a delivery before the application can process the messages. */
@@ -61,6 +61,16 @@ export interface CommandPolicy {
   readonly runsWhileClosing?: boolean | undefined;
   /** Called when a command that has waited for uploads enters its lane. */
   readonly onUploaded?: (() => void) | undefined;
+}
+
+/** The policy of a request that resolves with its operation's result. */
+export interface PlainPolicy<R = unknown> extends CommandPolicy<R> {
+  readonly toResult?: undefined;
+}
+
+export interface DecodingPolicy<R = unknown, T = unknown> extends CommandPolicy<R> {
+  /** Computes what the request resolves with. It runs before the response is confirmed, and before later responses. */
+  readonly toResult: (response: CallResponse<R>) => T;
 }
 
 export type WaitListeners = Pick<

@@ -7,14 +7,9 @@ import { LIMITS } from '../../../limits.js';
 import { OPERATIONS, type OperationName } from '../../../schema/operations.js';
 
 /** @throws ConcordError INVALID or TOO_BIG */
-export function encodeRequestBody(name: OperationName, kind: 'command' | 'read', rawArgument: unknown): Buffer {
+export function encodeRequestBody(name: OperationName, rawArgument: unknown): Buffer {
   const argument = Array.isArray(rawArgument) ? rawArgument.map(asBuffer) : rawArgument;
-  const operation: { kind: string; argument: Field<unknown> } | undefined = OPERATIONS[name];
-  if (operation?.kind !== kind)
-    throw new ConcordError(
-      'INVALID',
-      `operation ${name} is not a ${kind}: call it with cluster.${kind === 'read' ? 'command' : 'read'}()`,
-    );
+  const operation: { argument: Field<unknown> } = OPERATIONS[name];
   if (isSingleBuffer(argument)) checkLength(name, argument[0].length);
   try {
     operation.argument.check(argument);

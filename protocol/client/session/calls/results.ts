@@ -3,12 +3,12 @@ import { ConcordError } from '../../../errors.js';
 import type { ResolvedOptions } from '../arguments.js';
 import type { CallResponse } from '../types.js';
 
-export function fullResponse(response: CallResponse): CallResponse {
+export function fullResponse<R>(response: CallResponse<R>): CallResponse<R> {
   return response;
 }
 
-export function responseValue<T>({ value }: CallResponse): T {
-  return value as T;
+export function responseValue<R>({ value }: CallResponse<R>): R {
+  return value;
 }
 
 /** @throws ConcordError INTERNAL if the response is not a number */

@@ -1,15 +1,15 @@
 /** Downloads the job bodies and results that a shard stores in chunks. */
+
+import type { ArgumentOf, OperationName, ResultOf } from '../../../schema/operations.js';
 import { decodeBody } from '../../../encoding/body-value.js';
 import { encodeValue } from '../../../encoding/user-value.js';
 import { ConcordError } from '../../../errors.js';
 import { parseReference, type ValueReference } from '../../../schema/chunked-values.js';
-import type { ArgumentOf } from '../../../schema/operations.js';
 import type { RequestDestination } from '../../../schema/routing.js';
 import { chunkCountOf, JOB_CHUNK_BYTES } from '../../../schema/services/queues/job-chunks.js';
 import { getOrInsert } from '../../../util/maps.js';
 import { type ResolvedOptions, TIMEOUT_MS_MAX } from '../arguments.js';
-import { responseValue } from '../calls/results.js';
-import type { CallOptions, CallResponse } from '../types.js';
+import type { CallOptions } from '../types.js';
 import { ChunkWindow, type WindowHost } from './chunk-window.js';
 import { gateOf } from './download-gate.js';
 
@@ -18,13 +18,12 @@ const READS_MAX = 8;
 
 interface DownloadHost extends WindowHost {
   checkCall(options: CallOptions | undefined): ResolvedOptions;
-  readAt<T>(
+  request<N extends OperationName>(
     destination: RequestDestination,
-    name: 'queue.download',
-    argument: ArgumentOf<'queue.download'>,
+    name: N,
+    argument: ArgumentOf<N>,
     options: CallOptions,
-    toResult: (response: CallResponse) => T,
-  ): Promise<T>;
+  ): Promise<ResultOf<N>>;
 }
 
 export class Downloads {
@@ -54,13 +53,7 @@ export class Downloads {
     let value: Buffer | undefined;
     const transfers = Array.from({ length: chunkCountOf(size) }, (_, index) => async (signal: AbortSignal) => {
       const request = { timeout_ms: TIMEOUT_MS_MAX, signal, node };
-      const chunk = await this.#host.readAt(
-        target,
-        'queue.download',
-        [id, index],
-        request,
-        responseValue<Buffer | null>,
-      );
+      const chunk = await this.#host.request(target, 'queue.download', [id, index], request);
       const offset = index * JOB_CHUNK_BYTES;
       if (chunk?.length !== Math.min(JOB_CHUNK_BYTES, size - offset)) throw createGoneError(target.name, id);
       value ??= Buffer.concat([head], head.length + size);

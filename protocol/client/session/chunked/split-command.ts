@@ -38,11 +38,11 @@ export function splitCommand<N extends OperationName>(
   random: Random,
 ): Buffer | SplitCommand {
   const map = VALUE_MAPPERS[name] as ValueMapper<N> | undefined;
-  if (map === undefined) return encodeRequestBody(name, 'command', argument);
+  if (map === undefined) return encodeRequestBody(name, argument);
   let whole: Buffer | undefined;
   let failure: unknown;
   try {
-    whole = encodeRequestBody(name, 'command', argument);
+    whole = encodeRequestBody(name, argument);
     if (whole.length <= INLINE_JSON_BYTES_MAX) return whole;
   } catch (error) {
     failure = error;
@@ -60,7 +60,7 @@ export function splitCommand<N extends OperationName>(
   };
   try {
     const mapped = map(argument, replace);
-    if (values.length > 0) return { body: encodeRequestBody(name, 'command', mapped), values };
+    if (values.length > 0) return { body: encodeRequestBody(name, mapped), values };
   } catch (error) {
     // The argument of `cluster.command()` can have any shape, which `failure` then explains.
     if (error instanceof ConcordError) throw error;

@@ -240,7 +240,6 @@ export const JOB_ADMIN_SERVICE = {
       since: 4,
       ...READS_QUEUE,
       supersededBy: 'queue.jobs',
-      isStillServed: true,
       argument: params(
         param('before', id, 'the job before whose completion to start, or 0'),
         param('cursor', identifier('cursor', u53), 'the cursor of the previous result, or 0'),

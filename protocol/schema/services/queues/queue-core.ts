@@ -157,7 +157,7 @@ export const CORE_OPERATIONS = {
     argument: peekParams(messageStateOrAll),
     result: list(PEEKED_MESSAGE, batchLimit.value),
     description:
-      'Lists the messages of a queue without taking them. It works like `queue.look`, except for one state: a message that waits for an earlier message of its message group is `blocked` instead of `delayed`.',
+      'Lists the messages of a queue in delivery order, one page at a time, without taking them. The states are `ready`, `delayed`, `blocked` (waiting for an earlier message of its message group), `taken` (in flight) and `dead`. Result: one row per message, `[id, state, body, delivery count, failure count, ms until it is ready or its visibility timeout expires, failure reason, priority]`. A page can be short, so continue until a page is empty.',
     text: ({ state }, queue) => `${queuePrefix(queue)}peek ${state}`,
   }),
   'queue.find': read(98, {

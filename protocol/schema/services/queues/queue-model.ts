@@ -39,7 +39,7 @@ export const QUEUE_LIMIT_DECLARATIONS = {
   ),
   messages_per_command_max: limit(
     1000,
-    'Messages in one `queue.produce`, `queue.consume` or `queue.ack`, and rows in one `queue.look` or `queue.list` response.',
+    'Messages in one `queue.produce`, `queue.consume` or `queue.ack`, and rows in one `queue.peek` or `queue.list` response.',
   ),
   moves_per_command_max: limit(
     10_000,

@@ -127,7 +127,6 @@ export const SUPERSEDED_OPERATIONS = {
   'queue.look': read(30, {
     since: 2,
     supersededBy: 'queue.peek',
-    isStillServed: true,
     ...READS_QUEUE,
     argument: peekParams(legacyStateOrAll),
     result: list(tuple(id, legacyState, body, u32, u32, u53, reason, u32), batchLimit.value),

@@ -58,7 +58,7 @@ async function timeWrite(value: number, key = KEY): Promise<number> {
 /** Takes a cache line like a cache that never responds to a recall. Returns the grant number. */
 async function takeCacheLine(holder: Cluster, mode: number, backup = 0, key = KEY): Promise<number> {
   const { value } = await cluster.result(holder.command('line.take', [mode, backup], { key }));
-  const [grant] = value as [number];
+  const [grant] = value;
   expect(grant).to.be.above(0);
   return grant;
 }

@@ -1,8 +1,6 @@
 /** Tests which members the cluster finds slow, and when it ends a verdict. */
 import { expect } from 'chai';
-import { RULES_V9 } from '../../../../node/engine/rules.js';
 import { InternalClient } from '../../../../node/network/internal-client.js';
-import { NEWEST_ENTRY_VERSION } from '../../../../node/raft/entry-batch.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { decodeMessage } from '../../../../protocol/wire/message-codec.js';
 import { FEATURE_AVOIDED } from '../../../../protocol/wire/messages.js';

@@ -40,7 +40,7 @@ describe("a worker's commands", () => {
   };
   const failureCounts = async () => {
     const { value } = await cluster.result(producer.read('queue.peek', ['', 9, 0, 100], { queue: 'jobs' }));
-    return (value as unknown[][]).map(([, , , , failures]) => failures);
+    return value.map(([, , , , failures]) => failures);
   };
 
   describe('log entries', () => {

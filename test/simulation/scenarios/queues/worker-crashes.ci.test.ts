@@ -30,7 +30,7 @@ describe('jobs after worker crashes and downtime', () => {
 
   const peekJobs = async (state: '' | 'dead') => {
     const { value } = await cluster.result(producer.read('queue.peek', [state, 9, 0, 100], { queue: 'jobs' }));
-    return (value as unknown[][]).map(([, is, , deliveries, failures]) => ({ is, deliveries, failures }));
+    return value.map(([, is, , deliveries, failures]) => ({ is, deliveries, failures }));
   };
 
   it('delivers a job to the live worker without counting a failure, after several idle workers have died', async () => {

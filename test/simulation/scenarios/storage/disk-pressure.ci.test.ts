@@ -1,4 +1,5 @@
 /** Tests that accepted jobs finish on full disks: history gives way first, and deliveries stop as the last resort. */
+import type { ResultOf } from '../../../../protocol/schema/operations.js';
 import { expect } from 'chai';
 import type { Cluster } from '../../../../protocol/client/types.js';
 import type { ConcordError } from '../../../../protocol/errors.js';
@@ -12,7 +13,7 @@ const VALUE = Buffer.alloc(50_000, 1);
 const JOB_COUNT = 50;
 const [JOBS = '', OTHER = ''] = [0, 1].map((shard) => [...'abcdefgh'].find((name) => shardOf(name, 2) === shard));
 
-type Job = [id: number, body: Buffer, delivery: number];
+type Job = ResultOf<'queue.work'>[number];
 
 describe('jobs on full disks', () => {
   let cluster: SimulatedCluster;
@@ -48,7 +49,7 @@ describe('jobs on full disks', () => {
   async function drain(queue: string, finish: (id: number, delivery: number) => Promise<unknown>): Promise<number> {
     for (let count = 0; ; count++) {
       const { value } = await cluster.result(client.command('queue.work', [[], 1, 3000, 0, false], { queue }));
-      const [job] = value as Job[];
+      const [job] = value;
       if (job === undefined) return count;
       await cluster.result(finish(job[0], job[2]));
       await cluster.advance(20);
@@ -103,7 +104,7 @@ describe('jobs on full disks', () => {
   /** Completes the jobs with large results, and fetches up to `count` further jobs in the same command. */
   async function work(finished: readonly Job[], count: number): Promise<Job[]> {
     const acks = finished.map(([id, , delivery]) => [id, delivery, VALUE] as const);
-    return (await client.command('queue.work', [acks, count, 0, 0, false], { queue: JOBS })).value as Job[];
+    return (await client.command('queue.work', [acks, count, 0, 0, false], { queue: JOBS })).value;
   }
 
   it('logs each result once if the results of a worker outrun the checkpoints', async () => {

@@ -2,6 +2,7 @@
  * Tests that permission-filtered listings, blocked jobs and the certificate authorities of secrets survive a failover
  * of all groups.
  */
+import type { CallResponse } from '../../../../protocol/client/types.js';
 import { expect } from 'chai';
 import { addSecret, listSecrets } from '../../../../protocol/client/admin/user-secrets.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
@@ -63,7 +64,7 @@ describe('listings after a failover of all Raft groups', () => {
       'lock.waits': ann.read('lock.waits', [10]),
     };
     for (const [operation, listing] of Object.entries(listings)) {
-      const rows = (await cluster.result(listing)).value as unknown[][];
+      const rows = (await cluster.result<CallResponse<readonly (readonly unknown[])[]>>(listing)).value;
       const names = rows.map((row) => row.find((field) => field === 'own' || field === 'foreign'));
       expect(names, operation).to.deep.equal(['own']);
     }

@@ -55,7 +55,6 @@ export class FeatureContext {
     run: (options: { readonly timeout_ms: number }) => Promise<T>,
     { timeout_ms = this.dice.pick([300, 3000, 3000, 20_000]), wait_ms = 0, allowed = [] }: FeatureCallLimits = {},
   ): Promise<FeatureCallOutcome<T>> {
-    // A new leader rejects newer operations until it has learned that all members support them.
     const allowedErrors = new Set(allowed);
     const spec = {
       description,

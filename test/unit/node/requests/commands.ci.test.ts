@@ -2,6 +2,9 @@
  * Tests how a node proposes client commands: immediate rejections, holding (parking) commands until their session is
  * known, and deadlines.
  */
+import { patch } from '../../../support/stub.js';
+import { OLDEST_PEER_ENTRY_VERSION } from '../../../../protocol/wire/version-floor.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../node/raft/entry-batch.js';
 import { expect } from 'chai';
 import type { Replica } from '../../../../node/replication/replicas/replica.js';
 import { CommandHandler } from '../../../../node/requests/commands.js';
@@ -329,14 +332,19 @@ describe('command submission', () => {
     const session = fixture.openSession('n2');
     fixture.advance(200);
     expect(responseTo(enqueue(session, 1)), 'a command that the previous release supports runs').to.equal(1);
+    // Every declared operation may be as old as the previous release.
+    const unbind: { since: number } = OPERATIONS['line.unbind'];
+    using restore = new DisposableStack();
+    restore.adopt(unbind.since, (since) => patch(unbind, { since }));
+    patch(unbind, { since: NEWEST_ENTRY_VERSION });
     const rejected = send(session, 2, 'line.unbind', []);
     expectDefiniteError(rejected, 'UNKNOWN_COMMAND');
     expect(client.failure(rejected)?.message).to.equal(
       'n3 is not known to run a release that supports this command: upgrade that node first',
     );
-    fixture.supportedVersion = 10;
+    fixture.supportedVersion = NEWEST_ENTRY_VERSION;
     expect(responseTo(send(session, 2, 'line.unbind', []))).to.equal(false);
-    fixture.supportedVersion = 9;
+    fixture.supportedVersion = OLDEST_PEER_ENTRY_VERSION;
     expect(responseTo(send(session, 3, 'line.unbind', [])), 'the shard already has the newer rules').to.equal(false);
   });
 

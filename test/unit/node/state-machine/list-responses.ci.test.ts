@@ -175,8 +175,8 @@ describe('size of list responses', () => {
     expect((await cluster.read('queue.peek', ['dead', 9, 0, 1000])).value).to.have.length.within(500, 999);
     const ids = deliveries.slice(0, 400).map(([id]) => id);
     expect(group.query('queue.stacks', [ids])).to.equal('TOO_BIG');
-    const { compatibility } = stubConnection((_, name, argument) => cluster.read(name, argument));
-    const inspector = new QueueInspector(compatibility, { group: 's0', name: '' });
+    const connection = stubConnection((_, name, argument) => cluster.read(name, argument));
+    const inspector = new QueueInspector(connection, { group: 's0', name: '' });
     const stacks = await inspector.stackTraces(
       ids.map((id) => ({ id })),
       {},

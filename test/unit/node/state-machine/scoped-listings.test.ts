@@ -121,23 +121,23 @@ describe('listings by a restricted user', () => {
 
   it("omit unpermitted locks from a session's locks and from the list of waiters", async () => {
     const held = await cluster.result(teamClient.read('lock.list', ['*', operator.session.id, 10]));
-    expect((held.value as [string][]).map(([name]) => name)).to.deep.equal(PERMITTED_NAMES);
+    expect(held.value.map(([name]) => name)).to.deep.equal(PERMITTED_NAMES);
     const waiter = await cluster.result(cluster.client('waiter'));
     void Promise.allSettled(['m1', 'z1'].map((name) => waiter.lock(name).acquire()));
     await cluster.advance(500);
     const waits = async (skip: number) =>
-      ((await cluster.result(teamClient.read('lock.waits', [10, skip]))).value as unknown[][]).map((row) => row[5]);
+      (await cluster.result(teamClient.read('lock.waits', [10, skip]))).value.map((row) => row[5]);
     expect([await waits(0), await waits(1)]).to.deep.equal([['z1'], []]);
   });
 
   it('return only permitted semaphores, and show the processes that hold only permitted names', async () => {
     const { value } = await cluster.result(teamClient.read('sem.list', ['*', 10, '']));
-    expect((value as [[string][]])[0].map(([name]) => name)).to.deep.equal(PERMITTED_NAMES);
+    expect(value[0].map(([name]) => name)).to.deep.equal(PERMITTED_NAMES);
     for (const read of [
       (name: string) => teamClient.read('lock.describe', [name]),
       (name: string) => teamClient.read('sem.describe', [name, 0, 0, 0]),
     ]) {
-      expect(JSON.stringify((await cluster.result(read('a1'))).value)).to.contain('host-operator');
+      expect(JSON.stringify((await cluster.result<{ value: unknown }>(read('a1'))).value)).to.contain('host-operator');
       expect(await resultCodeOf(read('m1'))).to.equal('FORBIDDEN');
     }
   });

@@ -21,6 +21,8 @@ function createNodeCertificate(
     former: [],
     renewal: null,
     refusal: null,
+    tls_name: 'concord',
+    other_name_users: [],
     ...overrides,
   };
 }

@@ -78,9 +78,9 @@ describe('a Raft group in a joint configuration', () => {
     const cluster = stub<Cluster>({
       groups: ['c', 's0'],
       members: NODE_IDS.map((id) => stub<Cluster['members'][number]>({ id })),
-      read: async () => {
+      read: async <R>() => {
         pollCount++;
-        return stub<CallResponse>({ value: [['s0', NODE_IDS, 'n1', 0, true]] });
+        return stub<CallResponse<R>>({ value: [['s0', NODE_IDS, 'n1', 0, true]] as R });
       },
       admin: async (_, __, { node = 'n3' } = {}) =>
         stub<CallResponse>({ value: createStates(pollCount < 2 ? GROWING : {})[NODE_IDS.indexOf(node)] }),

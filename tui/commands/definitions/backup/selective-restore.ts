@@ -9,7 +9,7 @@ import type {
 } from '../../../../protocol/backup/export-stream.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
 import { ConcordError } from '../../../../protocol/errors.js';
-import { OPERATIONS, type ResultOf } from '../../../../protocol/schema/operations.js';
+import { OPERATIONS } from '../../../../protocol/schema/operations.js';
 import type { CommandCall } from '../../../connection/command-call.js';
 import { formatCount } from '../../../format/format.js';
 import { QueueRestorer, type RestoreTarget } from './queue-restorer.js';
@@ -165,7 +165,7 @@ export class SelectiveRestore {
     if (this.#hasEnded(queue)) return { ...planned, action: 'present' };
     const options = { ...this.#options, key };
     const found = (await this.#cluster.read('line.lookup', [false, 0], options)).value;
-    const [current] = (found ?? (await this.#cluster.command('line.read', [], options)).value) as ResultOf<'line.read'>;
+    const [current] = found ?? (await this.#cluster.command('line.read', [], options)).value;
     if (current === null || current.equals(value))
       return { ...planned, action: current === null ? 'restore' : 'present' };
     return is_optional

@@ -1,6 +1,5 @@
 /** Explains what a read, a write or `evict` did to the caches. These facts are no part of a command's result. */
 import type { CacheEntry, CallOptions, Cluster, WriteResult } from '../../../../protocol/client/index.js';
-import type { ResultOf } from '../../../../protocol/schema/operations.js';
 import { LINE_STATUS, type LineState, nodeOfCache } from '../../../../protocol/schema/services/cache.js';
 import { type CommandCall, type CommandOutcome, runWithReceipt } from '../../../connection/command-call.js';
 import { fetchClientName, tryQuery } from '../../../connection/key-inspection.js';
@@ -69,7 +68,7 @@ async function watchCopies(key: string, call: CommandCall) {
 
 async function findHolders(cluster: Cluster, key: string, options: CallOptions) {
   const { value } = await cluster.read('line.find', [], { ...options, queue: key });
-  const line = value as ResultOf<'line.find'>;
+  const line = value;
   const { version = 0, owner = 0, sharers = [] } = line === null ? {} : LINE_STATUS.toFields(line);
   return { version, isShared: sharers.length > 0, sessions: owner === 0 ? sharers : [owner] };
 }

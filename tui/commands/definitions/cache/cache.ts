@@ -2,7 +2,6 @@
 import type { CallOptions, Cluster } from '../../../../protocol/client/index.js';
 import { ConcordError } from '../../../../protocol/errors.js';
 import type { CacheState, KeyLoadsState, NodeState } from '../../../../protocol/schema/node-state.js';
-import type { ResultOf } from '../../../../protocol/schema/operations.js';
 import { routeOperation } from '../../../../protocol/schema/routing.js';
 import {
   LINE_STATUS,
@@ -291,7 +290,7 @@ export const CACHE_COMMANDS = {
       ]);
       const states = mergeCacheLines(responses).get(key)?.states ?? {};
       const facts = await inspectKey(cluster, key, call.callOptions(undefined));
-      const line = receipt.value as ResultOf<'line.find'>;
+      const line = receipt.value;
       const shown = { evictable: facts.evictable, load: facts.load };
       if (line === null && facts.load === null)
         return noteOmittedCopies(

@@ -8,7 +8,6 @@ import { withDecodedValue } from '../../../../protocol/coherence/wire.js';
 import { isPlainObject } from '../../../../protocol/encoding/codec.js';
 import { encodeValue } from '../../../../protocol/encoding/user-value.js';
 import { ConcordError } from '../../../../protocol/errors.js';
-import type { ResultOf } from '../../../../protocol/schema/operations.js';
 import { type DeliveryReceipt, formatReceipt, parseReceipt } from '../../../../protocol/schema/receipt.js';
 import type { AddResult } from '../../../../protocol/schema/services/queues/jobs.js';
 import { TRANSACTION } from '../../../../protocol/schema/services/transactions.js';
@@ -99,7 +98,7 @@ export const TRANSACTION_COMMANDS = {
       const response = await cluster
         .command('transaction.commit', TRANSACTION.toTuple(fields), { ...call.callOptions(call.node), key })
         .catch((error: unknown) => Promise.reject(withDecodedValue(error)));
-      const [versions, added] = response.value as ResultOf<'transaction.commit'>;
+      const [versions, added] = response.value;
       return outcomeOf(response, [
         ...checks.map(([name]) => toRow('check', name)),
         ...writes.map(([name, value], i) =>

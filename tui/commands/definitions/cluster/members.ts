@@ -1,7 +1,7 @@
 /** Adds local nodes to the cluster, and removes nodes from it. */
 
 import type { Cluster } from '../../../../protocol/client/types.js';
-import { ConcordError, isUnknownCommand } from '../../../../protocol/errors.js';
+import { ConcordError } from '../../../../protocol/errors.js';
 import { isAddress } from '../../../../protocol/platform/address.js';
 import type { CommandCall } from '../../../connection/command-call.js';
 import { AUTO_SELECTION } from '../../../connection/selection.js';

@@ -5,7 +5,6 @@ import { listMembers } from '../../../../protocol/client/admin/listings.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
 import { ConcordError, type ErrorCode } from '../../../../protocol/errors.js';
 import { isLeaving, replicasOf } from '../../../../protocol/schema/cluster-reports.js';
-import type { ResultOf } from '../../../../protocol/schema/operations.js';
 import { MEMBER_ROW, SHARD_ROW } from '../../../../protocol/schema/services/cluster.js';
 import type { CommandCall } from '../../../connection/command-call.js';
 import { adminQuery, type ClusterStatus, fetchStatusOnce, queryMembers } from '../../../health/cluster-status.js';
@@ -262,8 +261,6 @@ export async function readClusterMap(cluster: Cluster, call: CommandCall) {
   const [members, map] = await Promise.all([listMembers(cluster, options), cluster.read('shard.map', [], options)]);
   return {
     members: new Map(members.rows.map(MEMBER_ROW.toFields).map(({ id, state }) => [id, state])),
-    shards: (map.value as ResultOf<'shard.map'>)
-      .map(SHARD_ROW.toFields)
-      .map(({ replicas, isSettled }) => ({ replicas, isSettled })),
+    shards: map.value.map(SHARD_ROW.toFields).map(({ replicas, isSettled }) => ({ replicas, isSettled })),
   };
 }

@@ -1,10 +1,10 @@
 /** CLI commands for users, their permissions and their login secrets. */
 
+import type { ResultOf } from '../../../../protocol/schema/operations.js';
 import { listUsers } from '../../../../protocol/client/admin/listings.js';
 import { addSecret, listSecrets } from '../../../../protocol/client/admin/user-secrets.js';
 import type { CallResponse } from '../../../../protocol/client/index.js';
 import { ConcordError } from '../../../../protocol/errors.js';
-import type { ResultOf } from '../../../../protocol/schema/operations.js';
 import {
   formatPermissions,
   type Permission,
@@ -166,8 +166,8 @@ async function changeUser(
   if (authority !== undefined && action !== 'secret')
     throw new ConcordError('USAGE', `--authority applies only to \`user ${name} secret\``);
   const cluster = await call.cluster();
-  const toUserResult = (receipt: CallResponse): UserResult => {
-    const [may, secrets] = receipt.value as ResultOf<'user.set'>;
+  const toUserResult = (receipt: CallResponse<ResultOf<'user.set'>>): UserResult => {
+    const [may, secrets] = receipt.value;
     return { user: name, may: describePermissions(unpackPermissions(may)), secrets, secret: null, authority: null };
   };
   const issueSecret = async (isNewUser: boolean) => {

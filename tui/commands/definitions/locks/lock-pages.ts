@@ -49,16 +49,16 @@ export function findLock(
 
 /** Collects the rows of the first page, and fetches another page as long as the last one was full. */
 async function collectPages<R>(
-  first: CallResponse,
-  fetchNext: (rows: R[]) => Promise<CallResponse>,
+  first: CallResponse<R[]>,
+  fetchNext: (rows: R[]) => Promise<CallResponse<R[]>>,
 ): Promise<PagedResult<R[]>> {
   let receipt = first;
-  const rows = [...(first.value as R[])];
+  const rows = [...first.value];
   for (let length = rows.length; length === PAGE_ROWS_MAX;) {
     const next = await fetchNext(rows);
     receipt = next;
-    length = (next.value as R[]).length;
-    rows.push(...(next.value as R[]));
+    length = next.value.length;
+    rows.push(...next.value);
   }
   return { receipt, value: rows };
 }

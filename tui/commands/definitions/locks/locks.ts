@@ -1,7 +1,6 @@
 /** CLI commands for locks. */
 import { type Cluster, type Lock, type LockMode, WAIT_MS } from '../../../../protocol/client/index.js';
 import { ConcordError } from '../../../../protocol/errors.js';
-import type { ResultOf } from '../../../../protocol/schema/operations.js';
 import { COORDINATION_GROUP } from '../../../../protocol/schema/routing.js';
 import { formatExactMs } from '../../../../protocol/schema/services/command-format.js';
 import {
@@ -125,7 +124,7 @@ export const LOCK_COMMANDS = {
         // This CLI session has no such hold. Send the release anyway, so that the cluster returns the error.
         const argument = RELEASE_PARAMS.toTuple({ owner, lock, token });
         const receipt = await cluster.command('lock.release', argument, call.callOptions(call.node));
-        const { held } = RELEASE_RESULT.toFields(receipt.value as ResultOf<'lock.release'>);
+        const { held } = RELEASE_RESULT.toFields(receipt.value);
         return outcomeOf(receipt, { lock, held });
       }
       return runAsOutcome(COORDINATION_GROUP, call.callOptions(call.node), async (callOptions) => {
@@ -166,7 +165,7 @@ export const LOCK_COMMANDS = {
       if (hold === undefined) {
         const argument = CONVERT_PARAMS.toTuple({ owner, lock, mode: LOCK_MODES[mode] });
         const receipt = await cluster.command('lock.convert', argument, call.callOptions(call.node));
-        const { mode: newMode, token } = GRANT.toFields(receipt.value as ResultOf<'lock.convert'>);
+        const { mode: newMode, token } = GRANT.toFields(receipt.value);
         return outcomeOf(receipt, { lock, mode: decodeLockMode(newMode), token, session: cluster.session.id });
       }
       return runAsOutcome(COORDINATION_GROUP, call.callOptions(call.node), async (callOptions) => {
@@ -310,7 +309,7 @@ export const LOCK_COMMANDS = {
     async run({ arguments: { lock }, flags: { after = 0 } }, call) {
       const cluster = await call.cluster();
       const receipt = await cluster.command('lock.revoke', [lock, after], call.callOptions(call.node));
-      const [burnt, holders] = receipt.value as ResultOf<'lock.revoke'>;
+      const [burnt, holders] = receipt.value;
       return outcomeOf(receipt, { lock, burnt: burnt || null, holders });
     },
     successText({ lock, holders }, { flags: { after } }) {
@@ -335,7 +334,7 @@ export const LOCK_COMMANDS = {
       const { lock, token } = fence;
       const cluster = await call.cluster();
       const receipt = await cluster.read('lock.fence', [lock, token], call.callOptions(call.node));
-      const [valid, current] = receipt.value as ResultOf<'lock.fence'>;
+      const [valid, current] = receipt.value;
       const outcome = outcomeOf(receipt, { lock, token, valid, current: current || null });
       return valid ? outcome : { ...outcome, unwell: true };
     },

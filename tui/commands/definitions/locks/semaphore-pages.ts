@@ -1,8 +1,8 @@
 /** Reads semaphores from the cluster, page by page, and decodes the results. */
+import type { ResultOf } from '../../../../protocol/schema/operations.js';
 import { decodeProcesses } from '../../../../protocol/client/locks/lock-details.js';
 import type { CallOptions, CallResponse, Cluster } from '../../../../protocol/client/types.js';
 import { ConcordError } from '../../../../protocol/errors.js';
-import type { ResultOf } from '../../../../protocol/schema/operations.js';
 import { LOCK_SERVICE } from '../../../../protocol/schema/services/locks.js';
 import {
   DESCRIBED_HOLDER,
@@ -17,7 +17,7 @@ export async function listSemaphores(cluster: Cluster, glob: string, options: Ca
   const rows = [];
   for (let after = ''; ;) {
     const receipt = await cluster.read('sem.list', [glob, PAGE_ROWS_MAX, after], options);
-    const [page, hasMore] = receipt.value as ResultOf<'sem.list'>;
+    const [page, hasMore] = receipt.value;
     for (const [name, status, clients, waiting] of page) {
       const { waiters: queue, ...counts } = SEMAPHORE_STATUS.toFields(status);
       rows.push({ name, ...counts, queue, clients, waiting });
@@ -45,9 +45,9 @@ export async function findSemaphore(cluster: Cluster, name: string, options: Cal
   return { receipt, value: { name, limit, free, held, holders, queue } };
 }
 
-function decodePage({ value }: CallResponse) {
+function decodePage({ value }: CallResponse<ResultOf<'sem.describe'>>) {
   if (value === null) return undefined;
-  const [status, holders, waiters, processes] = value as NonNullable<ResultOf<'sem.describe'>>;
+  const [status, holders, waiters, processes] = value;
   const processOf = decodeProcesses(processes);
   const withProcess = <T extends { readonly session: number; readonly limit: number }>(party: T) => {
     return { ...party, limit: party.limit || null, ...processOf(party.session) };

@@ -1,7 +1,7 @@
 /** The commands that list, show, create, acquire and release semaphores. */
+import type { ResultOf } from '../../../../protocol/schema/operations.js';
 import { type CallResponse, WAIT_MS } from '../../../../protocol/client/index.js';
 import { ConcordError } from '../../../../protocol/errors.js';
-import type { ResultOf } from '../../../../protocol/schema/operations.js';
 import { ACQUIRE_PERMITS_PARAMS } from '../../../../protocol/schema/services/semaphores.js';
 import { type CommandOutcome, outcomeOf } from '../../../connection/command-call.js';
 import { formatRecord, formatTable, type TableRow } from '../../../format/table.js';
@@ -126,8 +126,8 @@ export const SEMAPHORE_COMMANDS = {
   }),
 } as const;
 
-function toSemaphoreChangeOutcome(receipt: CallResponse, name: string) {
-  const [limit, free, held] = receipt.value as ResultOf<'sem.set' | 'sem.acquire' | 'sem.release'>;
+function toSemaphoreChangeOutcome(receipt: CallResponse<ResultOf<'sem.set'>>, name: string) {
+  const [limit, free, held] = receipt.value;
   return outcomeOf(receipt, { name, limit, free, held });
 }
 

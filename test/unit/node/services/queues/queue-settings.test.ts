@@ -42,7 +42,7 @@ function setUpQueue(limits: Partial<QueueLimits> = {}, version = 4) {
     if (typeof value === 'string') throw new ConcordError(value as ErrorCode);
     return stub({ value });
   };
-  const queue = new RemoteQueueAdmin(stubConnection(call).compatibility, () => ({ group: 's0', name: 'jobs' }));
+  const queue = new RemoteQueueAdmin(stubConnection(call), () => ({ group: 's0', name: 'jobs' }));
   const configure = (change: object, name = 'jobs') =>
     jobs.ask(PRODUCER, 'queue.configure', [Object.entries(change)] as never, name);
   return { ...jobs, accepted, queue, configure };

@@ -60,10 +60,10 @@ describe('queue scheduling', () => {
       ...jobs,
       plan,
       set: async (name: string, body: unknown, options: ScheduleOptions) => {
-        await setSchedule(connection.compatibility, QUEUE_ADDRESS, name, body, options);
+        await setSchedule(connection, QUEUE_ADDRESS, name, body, options);
         plan();
       },
-      all: () => listSchedules(connection.compatibility, QUEUE_ADDRESS, undefined),
+      all: () => listSchedules(connection, QUEUE_ADDRESS, undefined),
       /** Advances both cluster time and the wall clock. */
       pass(ms: number) {
         clock.wall += ms;

@@ -32,7 +32,7 @@ describe('client: queue administration', () => {
       ...jobs,
       requests,
       pretendOldRelease,
-      queue: new RemoteQueueAdmin<unknown>(connection.compatibility, () => ({ group: 's0', name })),
+      queue: new RemoteQueueAdmin<unknown>(connection, () => ({ group: 's0', name })),
     };
   }
 

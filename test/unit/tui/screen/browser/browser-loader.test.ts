@@ -26,7 +26,7 @@ async function createScreen(error: ConcordError, change = (state: ScreenState) =
     requests.push(name);
     throw error;
   };
-  const admin = new RemoteQueueAdmin(stubConnection(fail('read')).compatibility, () => ({ group: 's0', name: 'mail' }));
+  const admin = new RemoteQueueAdmin(stubConnection(fail('read')), () => ({ group: 's0', name: 'mail' }));
   const queue = <Job, Result>() =>
     Object.assign(admin, {
       counts: fail('counts'),
