@@ -29,7 +29,7 @@ import { listQueues } from './queues/queue-listing.js';
 import type { FlowJob, FlowResult, Queue, QueueSummary } from './queues/types.js';
 import type { WorkerHooks } from './queues/workers/in-flight-messages.js';
 import { checkFunction, checkName, describeValue, throwInvalid, tryAsync } from './session/arguments.js';
-import type { CommandPolicy } from './session/calls/call.js';
+import { CLIENT_INTERNALS_VERSION, type CommandPolicy } from './session/calls/call.js';
 import { copyArgument } from './session/calls/request-body.js';
 import { fullResponse } from './session/calls/results.js';
 import { type ClientSettings, ClusterConnection } from './session/connection.js';
@@ -65,6 +65,8 @@ function checkKind(name: OperationName, kind: 'command' | 'read'): void {
 export class Client implements Cluster {
   readonly clientId: string;
   readonly files: Files;
+  /** Not part of the public `Cluster`. */
+  readonly internalsVersion: number = CLIENT_INTERNALS_VERSION;
   readonly #connection: ClusterConnection;
   readonly #monitor: ConnectionMonitor;
   readonly #observers: NodeObservers;
@@ -211,11 +213,11 @@ export class Client implements Cluster {
       const toResult = fullResponse<ResultOf<N>>;
       const policy = {
         isUnbatched: true,
-        isUrgent: false,
+        order: 'ordinary',
         confirmsEagerly,
         copiesValues: true,
         toResult,
-      };
+      } as const;
       // `queue.take` has the same argument and result, but keeps the message if the response is lost.
       const run = () =>
         name === 'queue.dequeue'

@@ -43,7 +43,10 @@ export async function checkRefusedRelease(refused: string, previous: string): Pr
   const joinFlags = `--id n4 --cluster test --data ../n4 --listen ${address} --join ${listen}`;
   const joined = await runBash(data, `concord-node ${joinFlags}`);
   print(`  ${joined.err.trim().split('\n').at(-1)}`);
-  verify(joined.code !== 0 && joined.err.includes('0.10.0'), 'a new node does not join, and names the release it needs');
+  verify(
+    joined.code !== 0 && joined.err.includes('0.10.0'),
+    'a new node does not join, and names the release it needs',
+  );
 
   await replace('n1');
   for (const id of NODE_IDS) await waitForStepInLog(id);

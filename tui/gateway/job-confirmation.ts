@@ -70,7 +70,7 @@ async function extendAll(
   const commands = extensions.map((argument) => [0, OPERATIONS['queue.extend'].number, encode(argument)] as const);
   const result = await cluster.request('queue.batch', [[options.queue], commands], options, {
     ...ACK_POLICY,
-    isUrgent: true,
+    order: 'independent',
   });
   const failures = BATCH_RESULT.toFields(result).failures.map(BATCH_FAILURE.toFields);
   return new Map(

@@ -318,7 +318,12 @@ export class CacheHost<R> implements ClientService {
   evictKeys(group: string, plan: FieldsOf<'line.evict'>, done: () => void): void {
     const { number: operation, argument } = OPERATIONS['line.evict'];
     // The command must not wait behind the writes for which it makes room.
-    submitCommand(this.#connection, group, { operation, body: encode(argument.toTuple(plan)), isUrgent: true }, done);
+    submitCommand(
+      this.#connection,
+      group,
+      { operation, body: encode(argument.toTuple(plan)), order: 'independent' },
+      done,
+    );
   }
 
   /** Relinquishes all cache lines, ends the session and disconnects. A node lets an unneeded session expire. */
@@ -564,7 +569,7 @@ export class CacheHost<R> implements ClientService {
       name: key,
       body: encodeTake(mode, backup),
       // A read need not wait for the flushes of other keys. A write does, which slows down the writers.
-      isUrgent: mode !== 'X' && !this.isGiving(key),
+      order: mode !== 'X' && !this.isGiving(key) ? 'independent' : 'ordinary',
       fence: '',
       tracer: this.#handlers.traceFor?.(key),
       toResult: ({ value }) => {

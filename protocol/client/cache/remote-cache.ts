@@ -1,6 +1,5 @@
 /** Implements the calls of `cluster.cache()`, which go to the cache of one node or to the key's shard. */
 
-import type { ResultOf } from '../../schema/operations.js';
 import type { WriteCondition } from '../../coherence/cache-write.js';
 import {
   decodeCacheValue,
@@ -11,6 +10,7 @@ import {
 } from '../../coherence/wire.js';
 import { encode } from '../../encoding/codec.js';
 import { ConcordError } from '../../errors.js';
+import type { ResultOf } from '../../schema/operations.js';
 import { type ArgumentOf, OPERATIONS } from '../../schema/operations.js';
 import { routeOperation } from '../../schema/routing.js';
 import { READ_FLAGS } from '../../schema/services/cache.js';

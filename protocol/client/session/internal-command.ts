@@ -6,7 +6,7 @@ import type { ClusterConnection } from './connection.js';
 export function submitCommand(
   connection: ClusterConnection,
   group: string,
-  command: Pick<CommandSpec, 'operation' | 'body' | 'mustRun' | 'isUrgent'>,
+  command: Pick<CommandSpec, 'operation' | 'body' | 'mustRun' | 'order'>,
   done: (value: unknown) => void,
 ): void {
   let result: unknown;

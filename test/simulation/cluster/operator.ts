@@ -8,11 +8,7 @@ import type { SimulatedCluster } from './cluster.js';
 /** Timeout for connecting and for each request, in ms. */
 const OPERATOR_TIMEOUT_MS = 30_000;
 /** Error codes that an operator's request can return, including those that depend on the current membership. */
-const ALLOWED_OPERATOR_ERRORS: ReadonlySet<string> = new Set([
-  ...ALLOWED_ERRORS,
-  'LAST_MEMBER',
-  'UNKNOWN_NODE',
-]);
+const ALLOWED_OPERATOR_ERRORS: ReadonlySet<string> = new Set([...ALLOWED_ERRORS, 'LAST_MEMBER', 'UNKNOWN_NODE']);
 
 export class Operator {
   readonly #cluster: SimulatedCluster;

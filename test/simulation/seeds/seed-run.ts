@@ -6,7 +6,6 @@
  */
 
 import { decodeEntry, encodeTickEntry } from '../../../node/engine/log-entries.js';
-import { OLDEST_PEER_ENTRY_VERSION } from '../../../protocol/wire/version-floor.js';
 import { FILE_SETTINGS, fileLimitsFor } from '../../../node/files/settings.js';
 import { toProposal } from '../../../node/replication/replicas/replica.js';
 import type { MachineLimits } from '../../../node/state-machine/create-machines.js';
@@ -15,6 +14,7 @@ import { decode, encode } from '../../../protocol/encoding/codec.js';
 import { DEFAULT_QUEUE, OPERATIONS } from '../../../protocol/schema/operations.js';
 import { COORDINATION_GROUP, routeQueue } from '../../../protocol/schema/routing.js';
 import { encodeEnvelope } from '../../../protocol/wire/envelope.js';
+import { OLDEST_PEER_ENTRY_VERSION } from '../../../protocol/wire/version-floor.js';
 import { CheckpointChecker } from '../checkers/checkpoint-checker.js';
 import { checkIdleTimers } from '../checkers/features/idle-check.js';
 import { InvariantViolation } from '../checkers/invariant-violation.js';

@@ -28,8 +28,7 @@ export const FILE_COLLECTION: Collection = {
   ],
   async *list(request) {
     const { cluster, options, pageRows } = request;
-    const readPage = async (after: string) =>
-      (await cluster.read('file.list', ['', after, pageRows], options)).value;
+    const readPage = async (after: string) => (await cluster.read('file.list', ['', after, pageRows], options)).value;
     for await (const rows of matchingPages(request, readPage)) yield rows.map(toItem);
   },
   async describe({ cluster: { files }, options }, path) {

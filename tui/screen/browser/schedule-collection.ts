@@ -1,9 +1,9 @@
 /** The browser's list of the schedules of all queues, and the details of each. */
 
-import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { isBullMQQueue, unlessCode } from '../../../protocol/client/admin/bullmq-detection.js';
 import { decodeSchedule } from '../../../protocol/client/queues/schedules.js';
 import type { Schedule } from '../../../protocol/client/types.js';
+import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { formatExactMs } from '../../../protocol/schema/services/command-format.js';
 import { bullMQKeyOf } from '../../../protocol/schema/services/queues/bullmq-format.js';
 import { formatAge } from '../../format/format.js';

@@ -1,6 +1,9 @@
 /** Creates a backend factory for one copy of BullMQ, which this module does not import. */
+
 import type { BackendFactory } from 'bullmq';
+import type { Client } from '../../cluster.js';
 import { CLUSTER_OPTIONS, checkNodes } from '../../options.js';
+import { CLIENT_INTERNALS_VERSION } from '../../session/calls/call.js';
 import type { Cluster, ConnectOptions } from '../../types.js';
 import { checkDuration, describeValue, emitStoreWarning, OptionNames, throwInvalid } from '../key-space.js';
 import { AddBatcher } from './add-batcher.js';
@@ -42,6 +45,10 @@ export function createFactory(
   if (typeof source !== 'object' || source === null || 'then' in source)
     throwInvalid(
       `createBullMQBackend() takes { nodes }, or the client that connect() resolves with, got ${describeValue(source)}`,
+    );
+  if ('queue' in source && (source as Client).internalsVersion !== CLIENT_INTERNALS_VERSION)
+    throwInvalid(
+      'createBullMQBackend() got a client of another release of Concord: install the same release of `concord` and `concord-client`, or pass { nodes }',
     );
   const { timeout_ms, sameServers }: BullMQBackendOptions = {
     ...(!('queue' in source) && source),

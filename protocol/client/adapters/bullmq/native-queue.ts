@@ -21,6 +21,9 @@ type Options = { readonly timeout_ms: number; readonly signal?: AbortSignal };
 /** Redis runs other calls after this many jobs of a bulk call. The commands limit a call that skips most jobs. */
 const BULK_TURN = { jobs: 1000, commands: 32 };
 
+/** Policy for the extension of a job's lock, which must wait neither for an upload nor for the jobs that are being added. */
+export const LOCK_RENEWAL_POLICY: WaitListeners = { order: { scope: {}, isIndependent: true } };
+
 export class NativeQueue {
   readonly shared: SharedState;
   readonly prefix: string;
@@ -130,8 +133,7 @@ export class NativeQueue {
       { ...options, queue: this.name },
       {
         isUnbatched: true,
-        isUrgent: isWorker,
-        uploadOrder: isWorker ? this.pipeline : undefined,
+        order: isWorker ? { scope: this.pipeline, isIndependent: true } : 'ordinary',
         // A processor can crash its process, which counts as a failure only if the job's arrival is confirmed.
         confirmsEagerly: name === 'bullmq.work',
         ...listeners,

@@ -3,11 +3,12 @@
  * processor runs, and so neither during the download of its data nor while its settlement waits for an upload
  * or for a retry.
  */
+
 import { JOB_DELIVERY } from '../../../schema/services/queues/queue-fields.js';
 import type { Client } from '../../cluster.js';
-import { RENEWAL_POLICY } from '../../session/calls/call.js';
 import type { Delivered } from './fetcher.js';
 import type { NativeQueue } from './native-queue.js';
+import { LOCK_RENEWAL_POLICY } from './native-queue.js';
 
 // An application's tests may replace the global with a fake.
 const { setTimeout } = globalThis;
@@ -68,7 +69,9 @@ export class TransferLocks {
     locks.push(...this.#retrying);
     // The job's settlement reports a lost lock.
     await Promise.allSettled(
-      locks.map(([job, proof]) => queue.change(job, 'extend', { ...proof, value: this.#lock_ms() }, RENEWAL_POLICY)),
+      locks.map(([job, proof]) =>
+        queue.change(job, 'extend', { ...proof, value: this.#lock_ms() }, LOCK_RENEWAL_POLICY),
+      ),
     );
     this.#isScheduled = false;
     if (this.#downloading.size + this.#settling.size + this.#retrying.size > 0) this.#schedule();

@@ -12,7 +12,7 @@ import { type BullMQState, workerIdOf } from '../../../schema/services/queues/bu
 import { JOB_DELIVERY } from '../../../schema/services/queues/queue-fields.js';
 import { QUEUE_LIMIT_DECLARATIONS, VISIBILITY_MS_MAX } from '../../../schema/services/queues/queue-model.js';
 import type { Client } from '../../cluster.js';
-import { RENEWAL_POLICY, type WaitListeners } from '../../session/calls/call.js';
+import { type WaitListeners } from '../../session/calls/call.js';
 import { rereadIfGone } from '../../session/chunked/downloads.js';
 import { hasCode, isRefusal, rethrowRefusal } from './failures.js';
 import { type Delivered, type Fetched, Fetcher } from './fetcher.js';
@@ -21,6 +21,7 @@ import { describeFailedChild, readJob } from './jobs.js';
 import type { KeptJobs } from './kept-jobs.js';
 import type { JobMetrics } from './metrics.js';
 import type { NativeQueue } from './native-queue.js';
+import { LOCK_RENEWAL_POLICY } from './native-queue.js';
 import type { ClientRegistration } from './registration.js';
 import { ResultSender } from './result-sender.js';
 import type { Retries } from './retries.js';
@@ -318,7 +319,7 @@ export function createWorkerMethods(
     extendLock: (jobId, token, duration_ms) => extendLock(jobId, token, duration_ms),
     async extendLocks(jobIds, tokens, duration_ms) {
       const results = await Promise.all(
-        jobIds.map((jobId, i) => extendLock(jobId, toWellFormed(tokens[i] ?? ''), duration_ms, RENEWAL_POLICY)),
+        jobIds.map((jobId, i) => extendLock(jobId, toWellFormed(tokens[i] ?? ''), duration_ms, LOCK_RENEWAL_POLICY)),
       );
       return jobIds.filter((_, i) => results[i] === 0);
     },

@@ -193,7 +193,8 @@ export class Delivery<Job> implements Message<Job> {
     const onUploading = (wait: Promise<void>) => {
       for (const delivery of deliveries) void delivery.#keepDuringUpload(wait);
     };
-    return { ...policy, uploadOrder: deliveries[0]?.uploadOrder ?? 'producer', onUploading };
+    const scope = deliveries[0]?.uploadOrder;
+    return { ...policy, order: scope ? { scope } : 'producer', onUploading };
   }
 
   /** The settlements of a queue's consumed messages keep their order, and so do their follow-up jobs. */

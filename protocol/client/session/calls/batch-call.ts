@@ -37,7 +37,7 @@ export class BatchCall extends Call implements Carrier {
       encodeBodyAt: () => this.#encodeAttempt(),
       fence: '',
       mustRun: members.some((member) => member.mustRun),
-      isUrgent: members.some((member) => member.isUrgent),
+      order: members.some((member) => member.isUrgent) ? 'independent' : 'ordinary',
       toResult: fullResponse,
     };
     super(lane, spec, started_ms, { node: '', isInternal: false });

@@ -27,6 +27,18 @@ export interface Carrier extends Call {
   withdraw(member: Call): boolean;
 }
 
+/**
+ * A command's place among the client's other commands. In an overloaded lane, an urgent command can overtake all that
+ * are not. A command also waits for earlier uploads of chunked values.
+ * - `ordinary`: never urgent, and waits for all uploads with its shard key.
+ * - `producer`: urgent if its operation handles jobs, but waits for all uploads with its shard key.
+ * - `independent`: urgent, and needs no order with other kinds of command, so those can overtake it too.
+ * - An object: waits only for the uploads of commands with the same `scope`. It is urgent if its operation handles
+ *   jobs, or if it is also independent.
+ */
+export type CommandOrder =
+  'ordinary' | 'producer' | 'independent' | { readonly scope: object; readonly isIndependent?: true };
+
 /** How a command handles cancellation, late results and the end of its session. `R` is its declared result. */
 export interface CommandPolicy<R = unknown> {
   /** Receives a result that arrives after the call was cancelled or timed out. */
@@ -43,16 +55,8 @@ export interface CommandPolicy<R = unknown> {
   readonly spansSessions?: boolean | undefined;
   /** If true, the command gets its own log entry even if it could be part of a batch. */
   readonly isUnbatched?: boolean | undefined;
-  /**
-   * In an overloaded lane, an urgent command can overtake all that are not. Default: true for job handling. A caller that sets
-   * this to true needs no order with the client's other kinds of command, so those can overtake it too.
-   */
-  readonly isUrgent?: boolean | undefined;
-  /**
-   * The uploads of chunked values that the command waits for. An object: only those of commands with the same object.
-   * `producer`: all with its shard key, although it is urgent. Default: the order of an overloaded lane.
-   */
-  readonly uploadOrder?: object | 'producer' | undefined;
+  /** Default: job handling is urgent, and waits only for the uploads of other job handling with its shard key. */
+  readonly order?: CommandOrder | undefined;
   /** Called if the command must wait for uploads. `wait` resolves when the command enters its lane, or has failed. */
   readonly onUploading?: ((wait: Promise<void>) => void) | undefined;
   /** If true, the argument belongs to the application, so the command copies the values that it uploads later. */
@@ -73,15 +77,12 @@ export interface DecodingPolicy<R = unknown, T = unknown> extends CommandPolicy<
   readonly toResult: (response: CallResponse<R>) => T;
 }
 
-export type WaitListeners = Pick<
-  CommandPolicy,
-  'onPending' | 'onWakeup' | 'uploadOrder' | 'onUploaded' | 'runsWhileClosing'
->;
+export type WaitListeners = Pick<CommandPolicy, 'onPending' | 'onWakeup' | 'order' | 'onUploaded' | 'runsWhileClosing'>;
 
 /** Policy for the extension of a delivery, which must not wait for any upload. */
-export const RENEWAL_POLICY = { uploadOrder: {} } as const;
+export const RENEWAL_POLICY = { order: { scope: {} } } as const;
 /** Policy for a producer's call of an operation that also serves job handling. */
-export const PRODUCER_POLICY: CommandPolicy = { uploadOrder: 'producer' };
+export const PRODUCER_POLICY: CommandPolicy = { order: 'producer' };
 
 /** Policy for an ack or another decision about a delivery: the command is resent until the cluster responds. */
 export const ACK_POLICY: CommandPolicy = { mustRun: true, spansSessions: true };
@@ -101,6 +102,12 @@ export interface CommandSpec extends CommandPolicy {
   readonly tracer?: HopTracer | undefined;
 }
 
+/**
+ * The version of `CommandPolicy` and of the client's members that are not part of the public `Cluster`. Raise it if they
+ * change, because the BullMQ backend can get its client from another copy of the library.
+ */
+export const CLIENT_INTERNALS_VERSION = 1;
+
 /** Time that the leader has to start a command that the library sends on its own behalf. */
 export const INTERNAL_COMMAND_DEADLINE_MS = 5000;
 const VOID_OPERATION = OPERATIONS['lane.void'].number;
@@ -110,10 +117,14 @@ const EMPTY_BODY = Buffer.alloc(0);
 /** The kinds of call that share an overloaded lane. `fetch` and `handling` are urgent. */
 export type CallKind = 'fetch' | 'handling' | 'add' | 'other';
 
-export function kindOf({ operation, isUrgent }: CommandSpec): CallKind {
-  if (isUrgent) return 'handling';
+function isIndependent(order: CommandOrder | undefined): boolean {
+  return order === 'independent' || (typeof order === 'object' && order.isIndependent === true);
+}
+
+export function kindOf({ operation, order }: CommandSpec): CallKind {
+  if (isIndependent(order)) return 'handling';
   const { handlesJobs, reservesMessages, addsJobs } = traitsOf(operation);
-  if (isUrgent ?? handlesJobs) return reservesMessages ? 'fetch' : 'handling';
+  if (handlesJobs && order !== 'ordinary') return reservesMessages ? 'fetch' : 'handling';
   return addsJobs ? 'add' : 'other';
 }
 
@@ -135,7 +146,7 @@ export class Call extends CallProgress implements HeapTimer, LinkRequest {
   readonly confirmsEagerly: boolean;
   readonly spansSessions: boolean;
   kind: CallKind;
-  /** True if later calls need not wait for this one (see `CommandPolicy.isUrgent`). */
+  /** True if later calls need not wait for this one (see `CommandOrder`). */
   readonly isIndependent: boolean;
   onPending: (() => void) | undefined;
   onWakeup: CommandPolicy['onWakeup'];
@@ -187,7 +198,7 @@ export class Call extends CallProgress implements HeapTimer, LinkRequest {
     this.onWakeup = spec.onWakeup;
     this.spansSessions = spec.spansSessions === true;
     this.kind = kindOf(spec);
-    this.isIndependent = spec.isUrgent === true;
+    this.isIndependent = isIndependent(spec.order);
     this.reservesMessages = traitsOf(spec.operation).reservesMessages === true;
     this.releasesLateResult = this.reservesMessages || (spec.onLateResult !== undefined && !this.mustRun);
     this.started_ms = started_ms;

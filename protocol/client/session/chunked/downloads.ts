@@ -1,10 +1,10 @@
 /** Downloads the job bodies and results that a shard stores in chunks. */
 
-import type { ArgumentOf, OperationName, ResultOf } from '../../../schema/operations.js';
 import { decodeBody } from '../../../encoding/body-value.js';
 import { encodeValue } from '../../../encoding/user-value.js';
 import { ConcordError } from '../../../errors.js';
 import { parseReference, type ValueReference } from '../../../schema/chunked-values.js';
+import type { ArgumentOf, OperationName, ResultOf } from '../../../schema/operations.js';
 import type { RequestDestination } from '../../../schema/routing.js';
 import { chunkCountOf, JOB_CHUNK_BYTES } from '../../../schema/services/queues/job-chunks.js';
 import { getOrInsert } from '../../../util/maps.js';

@@ -219,12 +219,12 @@ export class Uploads {
 
 function isHandling(spec: CommandSpec): boolean {
   const kind = kindOf(spec);
-  return (kind === 'fetch' || kind === 'handling') && spec.uploadOrder !== 'producer';
+  return (kind === 'fetch' || kind === 'handling') && spec.order !== 'producer';
 }
 
 /** Returns the keys whose commands precede this one. The first key is the command's own. */
 function orderKeysOf(spec: CommandSpec): unknown[] {
-  if (typeof spec.uploadOrder === 'object') return [spec.uploadOrder];
+  if (typeof spec.order === 'object') return [spec.order.scope];
   const shardKey = hashedPart(spec.name);
   return isHandling(spec) ? [`handling ${shardKey}`] : [`other ${shardKey}`, `handling ${shardKey}`];
 }
@@ -236,7 +236,8 @@ function toSpec<N extends 'queue.upload' | 'queue.release_value'>(
   isUrgent: boolean,
 ): CommandSpec {
   const operation = OPERATIONS[name].number;
-  return { operation, name: queue, body: encode(argument), fence: '', isUrgent, toResult: fullResponse };
+  const order = isUrgent ? 'independent' : 'ordinary';
+  return { operation, name: queue, body: encode(argument), fence: '', order, toResult: fullResponse };
 }
 
 function isUploadLost(error: unknown): boolean {

@@ -72,7 +72,7 @@ export class UnconfirmedOutcomes {
       if (isDone) done();
       else {
         const confirmation = buildConfirmation(sequences.slice(offset, offset + LIMITS.window_max));
-        this.#lane.submit({ ...confirmation, isUrgent: false }, () => submitFrom(offset + LIMITS.window_max));
+        this.#lane.submit({ ...confirmation, order: 'ordinary' }, () => submitFrom(offset + LIMITS.window_max));
       }
     };
     submitFrom(0);

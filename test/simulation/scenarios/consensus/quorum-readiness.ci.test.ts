@@ -1,7 +1,7 @@
 /** Tests the check behind `/readyz/quorum`: it passes on exactly the nodes that count toward a quorum. */
 import { expect } from 'chai';
-import { OLDEST_PEER_ENTRY_VERSION } from '../../../../protocol/wire/version-floor.js';
 import { NEWEST_ENTRY_VERSION } from '../../../../node/raft/entry-batch.js';
+import { OLDEST_PEER_ENTRY_VERSION } from '../../../../protocol/wire/version-floor.js';
 import { SimulatedCluster } from '../../cluster/cluster.js';
 import type { SimulationOptions } from '../../cluster/nodes.js';
 import {

@@ -1,12 +1,12 @@
 /** Tests that every Raft group switches to the newest rules without a write, and before it serves a read. */
 import { expect } from 'chai';
-import { OLDEST_PEER_ENTRY_VERSION } from '../../../../protocol/wire/version-floor.js';
 import { ROWS_VERSION } from '../../../../node/engine/tables/row-store.js';
 import { NEWEST_ENTRY_VERSION } from '../../../../node/raft/entry-batch.js';
 import { GroupMachine } from '../../../../node/state-machine/group-machine.js';
 import type { ConcordError } from '../../../../protocol/errors.js';
 import { isRetired, OPERATIONS, type OperationName } from '../../../../protocol/schema/operations.js';
 import { getOrInsert } from '../../../../protocol/util/maps.js';
+import { OLDEST_PEER_ENTRY_VERSION } from '../../../../protocol/wire/version-floor.js';
 import { RandomChoices } from '../../../differential/random-choices.js';
 import { ValueGenerator } from '../../../differential/value-generator.js';
 import { patch } from '../../../support/stub.js';

@@ -1,8 +1,9 @@
 /** Tests that accepted jobs finish on full disks: history gives way first, and deliveries stop as the last resort. */
-import type { ResultOf } from '../../../../protocol/schema/operations.js';
+
 import { expect } from 'chai';
 import type { Cluster } from '../../../../protocol/client/types.js';
 import type { ConcordError } from '../../../../protocol/errors.js';
+import type { ResultOf } from '../../../../protocol/schema/operations.js';
 import { shardOf } from '../../../../protocol/schema/shards.js';
 import { SimulatedCluster } from '../../cluster/cluster.js';
 import { makeLeader, waitForConvergence } from '../scenario-helpers.js';

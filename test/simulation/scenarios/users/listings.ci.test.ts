@@ -2,10 +2,10 @@
  * Tests that permission-filtered listings, blocked jobs and the certificate authorities of secrets survive a failover
  * of all groups.
  */
-import type { CallResponse } from '../../../../protocol/client/types.js';
+
 import { expect } from 'chai';
 import { addSecret, listSecrets } from '../../../../protocol/client/admin/user-secrets.js';
-import type { Cluster } from '../../../../protocol/client/types.js';
+import type { CallResponse, Cluster } from '../../../../protocol/client/types.js';
 import { type Permission, parsePermissions } from '../../../../protocol/schema/primitives/permissions.js';
 import { packPermissions } from '../../../../protocol/schema/services/users.js';
 import { generateSecret, hashSecret } from '../../../../protocol/secrets/secret.js';

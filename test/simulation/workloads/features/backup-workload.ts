@@ -139,10 +139,8 @@ export class BackupWorkload implements ClientWorkload {
     }
     cluster.note(`${client.clientId} has a backup with at least ${acknowledgedWrites.size} writes`);
     this.#backups.push({ bytes, acknowledgedWrites });
-    const { code } = await this.#context.call(
-      client,
-      'record a backup',
-      (options) => client.command('backup.done', [Math.floor(cluster.wallTime)], options),
+    const { code } = await this.#context.call(client, 'record a backup', (options) =>
+      client.command('backup.done', [Math.floor(cluster.wallTime)], options),
     );
     this.#isBackupRecorded ||= code === 'ok';
   }

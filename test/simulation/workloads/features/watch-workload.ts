@@ -245,8 +245,7 @@ export class WatchWorkload implements ClientWorkload {
     this.#follow(watch, open, dice.pick([0, 0, 0, 300]))
       .catch((error: unknown) => {
         const isStartFailure = observer.readyIndexes === undefined && error instanceof ConcordError;
-        if (!isStartFailure || !ALLOWED_ERRORS.has(error.code))
-          this.#violation ??= error;
+        if (!isStartFailure || !ALLOWED_ERRORS.has(error.code)) this.#violation ??= error;
       })
       .finally(() => this.#openWatches.delete(watch));
   }

@@ -2,10 +2,9 @@
  * Tests how a node proposes client commands: immediate rejections, holding (parking) commands until their session is
  * known, and deadlines.
  */
-import { patch } from '../../../support/stub.js';
-import { OLDEST_PEER_ENTRY_VERSION } from '../../../../protocol/wire/version-floor.js';
-import { NEWEST_ENTRY_VERSION } from '../../../../node/raft/entry-batch.js';
+
 import { expect } from 'chai';
+import { NEWEST_ENTRY_VERSION } from '../../../../node/raft/entry-batch.js';
 import type { Replica } from '../../../../node/replication/replicas/replica.js';
 import { CommandHandler } from '../../../../node/requests/commands.js';
 import type { Admission } from '../../../../node/storage/disk-reserve.js';
@@ -14,8 +13,10 @@ import type { ErrorCode } from '../../../../protocol/errors.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../../../protocol/schema/operations.js';
 import { CACHE_SESSION_TTL_MS, TAKE_MODE } from '../../../../protocol/schema/services/cache.js';
 import { encodeEnvelope } from '../../../../protocol/wire/envelope.js';
+import { OLDEST_PEER_ENTRY_VERSION } from '../../../../protocol/wire/version-floor.js';
 import { GroupsFixture, RecordingClient } from '../../../support/node/groups-fixture.js';
 import { commandEnvelope, encodeArgument, responseOf } from '../../../support/services/test-replica.js';
+import { patch } from '../../../support/stub.js';
 
 const MESSAGE_BODY = Buffer.from([1]);
 

@@ -1,10 +1,10 @@
 /** CLI commands for users, their permissions and their login secrets. */
 
-import type { ResultOf } from '../../../../protocol/schema/operations.js';
 import { listUsers } from '../../../../protocol/client/admin/listings.js';
 import { addSecret, listSecrets } from '../../../../protocol/client/admin/user-secrets.js';
 import type { CallResponse } from '../../../../protocol/client/index.js';
 import { ConcordError } from '../../../../protocol/errors.js';
+import type { ResultOf } from '../../../../protocol/schema/operations.js';
 import {
   formatPermissions,
   type Permission,

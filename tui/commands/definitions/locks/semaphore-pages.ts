@@ -1,8 +1,9 @@
 /** Reads semaphores from the cluster, page by page, and decodes the results. */
-import type { ResultOf } from '../../../../protocol/schema/operations.js';
+
 import { decodeProcesses } from '../../../../protocol/client/locks/lock-details.js';
 import type { CallOptions, CallResponse, Cluster } from '../../../../protocol/client/types.js';
 import { ConcordError } from '../../../../protocol/errors.js';
+import type { ResultOf } from '../../../../protocol/schema/operations.js';
 import { LOCK_SERVICE } from '../../../../protocol/schema/services/locks.js';
 import {
   DESCRIBED_HOLDER,

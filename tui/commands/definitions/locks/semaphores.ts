@@ -1,7 +1,8 @@
 /** The commands that list, show, create, acquire and release semaphores. */
-import type { ResultOf } from '../../../../protocol/schema/operations.js';
+
 import { type CallResponse, WAIT_MS } from '../../../../protocol/client/index.js';
 import { ConcordError } from '../../../../protocol/errors.js';
+import type { ResultOf } from '../../../../protocol/schema/operations.js';
 import { ACQUIRE_PERMITS_PARAMS } from '../../../../protocol/schema/services/semaphores.js';
 import { type CommandOutcome, outcomeOf } from '../../../connection/command-call.js';
 import { formatRecord, formatTable, type TableRow } from '../../../format/table.js';

@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import * as fc from 'fast-check';
+import type { CommandOrder } from '../../../../../protocol/client/session/calls/call.js';
 import { Call, type CallOwner } from '../../../../../protocol/client/session/calls/call.js';
 import { QUEUED_BYTES_MAX, SendQueue } from '../../../../../protocol/client/session/lanes/send-queue.js';
 import { OPERATIONS, type OperationName } from '../../../../../protocol/schema/operations.js';
@@ -15,9 +16,9 @@ describe('the send queue of an overloaded lane', () => {
     queue = new SendQueue();
   });
 
-  function push(operation: OperationName, name: string, bytes = 100, isUrgent?: boolean): Call {
+  function push(operation: OperationName, name: string, bytes = 100, order?: CommandOrder): Call {
     const { number } = OPERATIONS[operation];
-    const spec = { operation: number, name, body: BYTES.subarray(0, bytes), fence: '', toResult() {}, isUrgent };
+    const spec = { operation: number, name, body: BYTES.subarray(0, bytes), fence: '', toResult() {}, order };
     const call = new Call(stub<CallOwner>({}), spec, 0, { node: '', isInternal: false });
     queue.push(call);
     return call;
@@ -39,10 +40,10 @@ describe('the send queue of an overloaded lane', () => {
   });
 
   it("lets an add overtake the calls of a BullMQ worker, but not a native ack of the add's own queue", () => {
-    for (const isUrgent of [true, undefined]) {
-      for (let i = 0; i < 10; i++) push('queue.finish', 'mail', 5000, isUrgent);
+    for (const order of ['independent', undefined] as const) {
+      for (let i = 0; i < 10; i++) push('queue.finish', 'mail', 5000, order);
       const add = push('queue.produce', 'mail');
-      expect(send(11).indexOf(add)).to.equal(isUrgent ? 1 : 10);
+      expect(send(11).indexOf(add)).to.equal(order ? 1 : 10);
     }
   });
 
