@@ -285,7 +285,7 @@ describe('the browser on a simulated cluster', () => {
     await cluster.cache().set('city', 'Oslo', { expire_ms: 600_000, durability: 'memory' });
     await cluster.cache().set('country', 'Norway', { durability: 'quorum' });
     await cluster.files.put('docs/a.txt', Buffer.from('hello'));
-    const findOwnership = async (key: string) => ((await cluster.read('line.find', [], { key })).value as number[])[1];
+    const findOwnership = async (key: string) => (await cluster.read('line.find', [], { key })).value?.[1];
     await openScreen(80, 24);
     await press(BROWSE + TAB, new RegExp(`▸ deploy +exclusive +${lock.token} +1 +0`));
     await press(ENTER, /shop +\d+ +exclusive .*release 7/);

@@ -25,6 +25,7 @@ import { decode, encode } from '../../../protocol/encoding/codec.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import type { GroupState, NodeState } from '../../../protocol/schema/node-state.js';
 import { DEFAULT_QUEUE, type ResultOf } from '../../../protocol/schema/operations.js';
+import { toPairs } from '../../../protocol/schema/primitives/named-values.js';
 import { routeQueue } from '../../../protocol/schema/routing.js';
 import { findLockMode } from '../../../protocol/schema/services/locks.js';
 import { QUEUE_STATUS } from '../../../protocol/schema/services/queues/queue-core.js';
@@ -53,8 +54,11 @@ export function withoutRequestId(argument: unknown): Record<string, unknown> {
 /** Responses by operation or admin request name: a value, an error, or a function of the request. */
 export type PresetResponses = Record<string, unknown>;
 
-/** The search for a BullMQ queue of the same name. Without a preset response, it fails and is not recorded. */
-const ADVISORY_READS = ['queue.list'];
+/**
+ * The search for a BullMQ queue of the same name, and for the load of a key. Without a preset response, these reads fail
+ * and are not recorded.
+ */
+const ADVISORY_READS = ['queue.list', 'line.inspect'];
 
 /** A fake cluster client with the nodes n1, n2 and n3. */
 export class FakeCluster implements Cluster {
@@ -378,4 +382,10 @@ export function statusWithNodesDown(...down: string[]): (request: RecordedReques
 export function jobResponse(id: number, state: string, attributes = {}): unknown[] {
   const error = ['boom', 'Error: boom\n    at send (mail.js:1:1)', null];
   return [id, state, encode(id), [4, '', 1, 1, 0], error, null, null, [null, null, null], Object.entries(attributes)];
+}
+
+/** Returns a page of `queue.jobs`. `cursor` is absent on the last page. */
+export function jobPage(jobs: readonly { id: number; state?: string; body?: unknown }[], cursor?: number[]) {
+  const rows = jobs.map(({ id, state = 'ready', body = id }) => jobResponse(id, state).with(2, encode(body)));
+  return toPairs({ jobs: rows, cursor });
 }

@@ -4,7 +4,6 @@
  */
 
 import { decodeCacheValue } from '../../../protocol/coherence/wire.js';
-import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { LINE_OWNERSHIP, LINE_STATUS, type ReportedCacheLine } from '../../../protocol/schema/services/cache.js';
 import { inspectKeys, type KeyFacts, UNKNOWN_KEY_FACTS } from '../../connection/key-inspection.js';
 import { describeLoader } from '../../format/cache-text.js';

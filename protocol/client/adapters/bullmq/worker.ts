@@ -12,7 +12,7 @@ import { type BullMQState, workerIdOf } from '../../../schema/services/queues/bu
 import { JOB_DELIVERY } from '../../../schema/services/queues/queue-fields.js';
 import { QUEUE_LIMIT_DECLARATIONS, VISIBILITY_MS_MAX } from '../../../schema/services/queues/queue-model.js';
 import type { Client } from '../../cluster.js';
-import { type WaitListeners } from '../../session/calls/call.js';
+import type { WaitListeners } from '../../session/calls/call.js';
 import { rereadIfGone } from '../../session/chunked/downloads.js';
 import { hasCode, isRefusal, rethrowRefusal } from './failures.js';
 import { type Delivered, type Fetched, Fetcher } from './fetcher.js';

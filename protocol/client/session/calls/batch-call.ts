@@ -1,8 +1,10 @@
 /** One command that carries several calls. Each member keeps its own deadline, signal, result and error. */
+
 import { CODES, ConcordError, isErrorCode } from '../../../errors.js';
 import { OPERATIONS } from '../../../schema/operations.js';
 import { type BatchFailure, encodeBatch, VOID_COMMAND } from '../../../schema/services/queues/queue-batches.js';
 import type { CallResponse } from '../types.js';
+import type { CommandSpec } from './call.js';
 import { Call, type CallOwner, type Carrier } from './call.js';
 import { copyError, withSubject } from './call-errors.js';
 import { fullResponse } from './results.js';
@@ -30,7 +32,7 @@ export class BatchCall extends Call implements Carrier {
   /** `members` must not be empty. */
   constructor(lane: CallOwner, owner: BatchOwner, members: readonly Call[]) {
     const [{ started_ms }] = members as [Call];
-    const spec = {
+    const spec: CommandSpec = {
       operation: BATCH_OPERATION.number,
       name: '',
       body: encodeBatch(members),

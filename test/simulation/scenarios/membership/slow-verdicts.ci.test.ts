@@ -5,7 +5,7 @@ import { encode } from '../../../../protocol/encoding/codec.js';
 import { decodeMessage } from '../../../../protocol/wire/message-codec.js';
 import { FEATURE_AVOIDED } from '../../../../protocol/wire/messages.js';
 import { patch } from '../../../support/stub.js';
-import { SimulatedCluster } from '../../cluster/cluster.js';
+import type { SimulatedCluster } from '../../cluster/cluster.js';
 import type { SimulationOptions } from '../../cluster/nodes.js';
 import { EnqueueLoad, leaderOf, makeLeader, RawClient, startCluster } from '../scenario-helpers.js';
 

@@ -40,7 +40,7 @@ describe('the confirmation of jobs in the HTTP gateway', () => {
   it('confirms urgently, so that a backlog of adds cannot delay it until the jobs are requeued', async () => {
     for (const count of [1, 2]) {
       await confirm(count);
-      expect(lastCall, `${count} jobs`).to.include({ order: 'independent', mustRun: true, spansSessions: true });
+      expect(lastCall, `${count} jobs`).to.include({ isUrgent: true, mustRun: true, spansSessions: true });
     }
   });
 

@@ -1,10 +1,12 @@
 /** Tests the gateway's version check against servers that respond to a hello like the nodes of various releases. */
+
 import { once } from 'node:events';
 import { type AddressInfo, createServer, type Server } from 'node:net';
 import { expect } from 'chai';
 import { FrameWriter } from '../../../../protocol/wire/frame.js';
 import { addMessage } from '../../../../protocol/wire/message-codec.js';
 import type { WireMessage } from '../../../../protocol/wire/messages.js';
+import { OLDEST_PEER_ENTRY_VERSION } from '../../../../protocol/wire/version-floor.js';
 import { checkNodeVersions } from '../../../../tui/gateway/node-versions.js';
 
 const tlsNeeded = (details: object): WireMessage => ({ kind: 'refused', code: 'TLS_NEEDED', message: '', details });
@@ -31,14 +33,19 @@ describe("the gateway's check of the nodes' versions", () => {
       ({ code, message }) => `${code}: ${message}`,
     );
 
-  for (const details of [{}, { features: ['entries:8'] }])
+  for (const details of [{}, { features: [`entries:${OLDEST_PEER_ENTRY_VERSION - 1}`] }])
     it(`names a node that states ${JSON.stringify(details)}, even if another node is new`, async () => {
-      const [current, old] = [await serve(tlsNeeded({ features: ['entries:9'] })), await serve(tlsNeeded(details))];
+      const [current, old] = [
+        await serve(tlsNeeded({ features: [`entries:${OLDEST_PEER_ENTRY_VERSION}`] })),
+        await serve(tlsNeeded(details)),
+      ];
       expect(await check(current, old)).to.match(new RegExp(`^VERSION: node ${old} runs .*: upgrade all nodes`));
     });
 
   it('accepts the previous and later releases, while a node is down', async () => {
-    const nodes = await Promise.all([9, 99].map((version) => serve(tlsNeeded({ features: [`entries:${version}`] }))));
+    const nodes = await Promise.all(
+      [OLDEST_PEER_ENTRY_VERSION, 99].map((version) => serve(tlsNeeded({ features: [`entries:${version}`] }))),
+    );
     expect(await check(await serve(), ...nodes)).to.equal('passed');
   });
 

@@ -20,6 +20,7 @@ import {
   bodyOf,
   createCommandContext,
   FakeCluster,
+  jobPage,
   type RecordedRequest,
   statusWithNodesDown,
   untilCancelled,
@@ -372,11 +373,10 @@ describe('line mode', () => {
   });
 
   it('truncates long bodies only for peek on a terminal, and never for consumed messages', async () => {
-    const body = encode(`${'x'.repeat(300)} THE END`);
+    const body = `${'x'.repeat(300)} THE END`;
     const cluster = new FakeCluster({
-      'queue.peek': ({ argument }: RecordedRequest) =>
-        (argument as number[])[2] === 0 ? [[1, 'ready', body, 0, 0, 0, '', 4]] : [],
-      'queue.consume': [[1, body, 1, 0]],
+      'queue.jobs': jobPage([{ id: 1, body }]),
+      'queue.consume': [[1, encode(body), 1, 0]],
     });
     const isUntruncated = async (line: string, isTty: boolean) =>
       (await runLineMode(cluster, [line], { isTty })).stdout.includes('THE END');

@@ -2,15 +2,12 @@
 import { expect } from 'chai';
 import { beforeEach, describe, it } from 'mocha';
 import { type ConcordError, connect } from '../../../../../protocol/client/index.js';
-import { decode } from '../../../../../protocol/encoding/codec.js';
-import { OPERATIONS } from '../../../../../protocol/schema/operations.js';
-import { decodeEnvelope } from '../../../../../protocol/wire/envelope.js';
 import { OLDEST_PEER_ENTRY_VERSION } from '../../../../../protocol/wire/version-floor.js';
 import { FakeCluster } from '../../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../../support/client/fake-env.js';
 
 const UPGRADE_STEP =
-  /node n\d runs a release before 0\.9\.0, .*: upgrade all nodes to 0\.9\.0 or later before the clients/;
+  /node n\d runs a release before 0\.10\.0, .*: upgrade all nodes to 0\.10\.0 or later before the clients/;
 
 describe("the client's version floor", () => {
   let env: FakeEnv;
@@ -50,24 +47,6 @@ describe("the client's version floor", () => {
     expect(old?.received).to.deep.equal([]);
     for (const node of fake.nodes) node.entryVersion = OLDEST_PEER_ENTRY_VERSION;
     await env.until(() => cluster.members.every(({ connected }) => connected));
-    await env.result(cluster.close());
-  });
-
-  it('opens its session without the process if the leader rejects that because of an older member', async () => {
-    const leader = fake.node(fake.groups.c.leader);
-    const argumentCounts: number[] = [];
-    leader.intercept = (message, connection) => {
-      if (message.kind !== 'command') return false;
-      const { operation, body } = decodeEnvelope(message.envelope);
-      if (operation !== OPERATIONS['session.open'].number) return false;
-      if (argumentCounts.push((decode(body) as unknown[]).length) > 1) return false;
-      leader.fail(connection, message.correlation, 'UNKNOWN_COMMAND');
-      return true;
-    };
-    Object.assign(env, { processIdentity: { host: 'web-1', pid: 7 } });
-    const cluster = await env.result(connect({ nodes: fake.addresses, env }));
-    await env.result(cluster.queue().enqueue(1));
-    expect(argumentCounts).to.deep.equal([4, 2]);
     await env.result(cluster.close());
   });
 

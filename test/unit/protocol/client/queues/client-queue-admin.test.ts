@@ -12,10 +12,6 @@ describe('client: queue administration', () => {
   function createQueueAdmin(name = 'jobs') {
     const jobs = createQueueShard();
     const requests: string[] = [];
-    let isOldRelease = false;
-    const pretendOldRelease = () => {
-      isOldRelease = true;
-    };
     const toResult = (response: unknown) => {
       if (response === 'UNKNOWN_COMMAND') throw new ConcordError(response);
       if (typeof response === 'string' && /^[A-Z_]+$/.test(response)) throw new Error(response);
@@ -23,15 +19,13 @@ describe('client: queue administration', () => {
     };
     const connection = stubConnection(({ name: queueName }, operation, argument) => {
       requests.push(operation);
-      const { kind, since } = OPERATIONS[operation];
+      const { kind } = OPERATIONS[operation];
       if (kind !== 'read') return toResult(jobs.ask(PRODUCER, operation, argument, name));
-      if (isOldRelease && since > 2) throw new ConcordError('UNKNOWN_COMMAND');
       return toResult(jobs.replica.query(operation, argument, queueName));
     });
     return {
       ...jobs,
       requests,
-      pretendOldRelease,
       queue: new RemoteQueueAdmin<unknown>(connection, () => ({ group: 's0', name })),
     };
   }

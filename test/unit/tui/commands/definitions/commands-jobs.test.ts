@@ -9,6 +9,7 @@ import { createTheme } from '../../../../../tui/screen/view/theme.js';
 import {
   createCommandContext,
   FakeCluster,
+  jobPage,
   jobResponse,
   type PresetResponses,
   runForResult,
@@ -145,7 +146,7 @@ describe('job commands', () => {
   });
 
   it('accepts the count of `peek` without a state', async () => {
-    const context = createCommandContext(new FakeCluster({ 'queue.look': [], 'queue.peek': [] }));
+    const context = createCommandContext(new FakeCluster({ 'queue.jobs': jobPage([]) }));
     expect(await runForResult(context, 'peek q 5')).to.eql([]);
   });
 
@@ -172,7 +173,7 @@ describe('job commands', () => {
 
   it('names the CLI setting if a queue retains no completed jobs', async () => {
     expect(
-      await shellText('completed q', { 'queue.completed': new ConcordError('INVALID'), 'queue.settings': [] }),
+      await shellText('completed q', { 'queue.jobs': new ConcordError('INVALID'), 'queue.settings': [] }),
     ).to.contain('`queue q set keep=1h`');
   });
 

@@ -1,12 +1,16 @@
 /** Tests the queue commands of the CLI: the requests that they send and the results that they return. */
+
 import { expect } from 'chai';
 import { encode } from '../../../../../protocol/encoding/codec.js';
 import { ConcordError } from '../../../../../protocol/errors.js';
+import type { ArgumentOf } from '../../../../../protocol/schema/operations.js';
+import { fromPairs } from '../../../../../protocol/schema/primitives/named-values.js';
 import { renderText } from '../../../../../tui/commands/runtime/render.js';
 import { summarizeReply } from '../../../../../tui/commands/runtime/reply-presentation.js';
 import {
   createCommandContext,
   FakeCluster,
+  jobPage,
   jobResponse,
   type RecordedRequest,
   runForErrorCode,
@@ -271,21 +275,21 @@ describe('CLI queue commands', () => {
 
   it('fetches several pages for `peek` until it has the requested number of messages', async () => {
     let id = 0;
-    const nextPage = () => (++id > 3 ? [] : [[id, 'ready', encode(`job ${id}`), 0, 0, 0, '', 10 - id]]);
+    const nextPage = () => (++id > 3 ? jobPage([]) : jobPage([{ id }], [10 - id, id]));
     const cluster = new FakeCluster({
-      'queue.peek': nextPage,
-      'queue.look': nextPage,
+      'queue.jobs': nextPage,
       'queue.stacks': ['at a.js:7', ''],
     });
     const ids = async (line: string) =>
       ((await runForResult(createCommandContext(cluster), line)) as { id: number }[]).map((row) => row.id);
     expect(await ids('peek jobs')).to.deep.equal([1, 2, 3]);
     // One message more than the default of 20 shows whether the listing is truncated.
-    expect(cluster.requests.map(({ argument }) => argument)).to.deep.equal([
-      ['', 9, 0, 21],
-      ['', 9, 1, 20],
-      ['', 8, 2, 19],
-      ['', 7, 3, 18],
+    const pages = cluster.requests.map(({ argument }) => fromPairs(argument as ArgumentOf<'queue.jobs'>));
+    expect(pages.map(({ cursor = [], most }) => [cursor, most])).to.deep.equal([
+      [[], 21],
+      [[9, 1], 20],
+      [[8, 2], 19],
+      [[7, 3], 18],
     ]);
     id = 0;
     const deadLetters = (await runForResult(createCommandContext(cluster), 'dead jobs 2')) as {

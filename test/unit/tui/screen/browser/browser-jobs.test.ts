@@ -1,7 +1,9 @@
 /** Tests the browser's job actions and details while other clients change the jobs of a fake cluster. */
+
 import { expect } from 'chai';
-import { encode } from '../../../../../protocol/encoding/codec.js';
 import { ConcordError } from '../../../../../protocol/errors.js';
+import type { ArgumentOf } from '../../../../../protocol/schema/operations.js';
+import { fromPairs } from '../../../../../protocol/schema/primitives/named-values.js';
 import { BrowserLoader } from '../../../../../tui/screen/browser-loader.js';
 import type { ScreenStore } from '../../../../../tui/screen/command-runner.js';
 import { toBrowserAction } from '../../../../../tui/screen/state/browser-input.js';
@@ -10,6 +12,7 @@ import { ReducerStore } from '../../../../../tui/screen/state/store.js';
 import { BrowserDriver } from '../../../../support/tui/browser-driver.js';
 import {
   FakeCluster,
+  jobPage,
   jobResponse,
   type PresetResponses,
   type RecordedRequest,
@@ -20,11 +23,12 @@ import { FakeClock } from '../../../../support/tui/fake-clock.js';
 async function browse(states: readonly string[], attributes = {}, responses: PresetResponses = {}) {
   const jobs = new Map(states.map((state, i) => [i + 1, state]));
   const numberAt = ({ argument }: RecordedRequest, index: number) => (argument as number[])[index] ?? 0;
-  const list = (request: RecordedRequest) =>
-    [...jobs].filter(([id]) => id > numberAt(request, 2)).map(([id, state]) => [id, state, encode(id), 0, 0, 0, '', 4]);
   const cluster = new FakeCluster({
-    'queue.look': list,
-    'queue.peek': list,
+    'queue.jobs': ({ argument }: RecordedRequest) => {
+      const { state: listed, cursor = [] } = fromPairs(argument as ArgumentOf<'queue.jobs'>);
+      const remaining = [...jobs].filter(([id]) => listed !== 'completed' && id > (cursor.at(-1) ?? 0));
+      return jobPage(remaining.map(([id, state]) => ({ id, state })));
+    },
     'queue.find': [0, 0, 0, 0, 0, 0, [1_000_000, 5, 30_000, 300_000, false], 0, 0],
     'queue.settings': [],
     'queue.throttling': [0, 0],
@@ -177,7 +181,7 @@ describe('jobs in the browser', () => {
 
   it('recommends a retention only for a queue that has none', async () => {
     for (const name of ['max_deliver', 'keep_ms', 'keep_completed', 'keep_completed_ms']) {
-      const { press } = await browse([], {}, { 'queue.settings': [[name, 1000]], 'queue.completed': [[], 0] });
+      const { press } = await browse([], {}, { 'queue.settings': [[name, 1000]] });
       const text = await press('left');
       expect(text).to.contain('No completed job is retained.');
       expect(text.includes('set keep=1h'), name).to.equal(name === 'max_deliver');
