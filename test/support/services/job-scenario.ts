@@ -260,12 +260,16 @@ class JobScenario {
     const send = <N extends OperationName>(operation: N, argument: ArgumentOf<N>) =>
       this.#send(operation, queue, argument, session);
     if (!isStarted && random.chance(0.3)) {
-      if (isPrefetched && random.chance(0.5)) send('queue.nack', [id, delivery, null, true]);
+      if (!this.#isCurrent || (isPrefetched && random.chance(0.5))) send('queue.nack', [id, delivery, null, true]);
       else send('queue.return', [[[id, delivery]]]);
       return;
     }
     this.#start(receipt);
     const update: JobUpdateField[] = [['delivery', delivery], ...this.#pickUpdate(job)];
+    const updates = [
+      () => send('queue.update', [...update, ['sleeps', ['wait']], ['release_ms', random.pick([0, 200])]]),
+      () => send('queue.update', [...update, ['reject', ['rejected', '']]]),
+    ];
     random.pick([
       () => send('queue.finish', [id, delivery, encode(id)]),
       () => send('queue.ack', [[[id, delivery]], []]),
@@ -275,8 +279,7 @@ class JobScenario {
       () => send('queue.nack', [id, delivery, random.pick([0, 200]), true]),
       () => send('queue.throttle', [id, delivery, 200, true]),
       () => send('queue.reject', [id, delivery, 'rejected']),
-      () => send('queue.update', [...update, ['sleeps', ['wait']], ['release_ms', random.pick([0, 200])]]),
-      () => send('queue.update', [...update, ['reject', ['rejected', '']]]),
+      ...(this.#isCurrent ? updates : []),
     ])();
     if (this.#shard.replica.machine.service(ShardQueueService)?.lifecycle.groupHolds.has(queue, id, delivery))
       this.#ledger.violate('hold', job, 'still blocks its key after its worker has settled it');
@@ -312,12 +315,18 @@ class JobScenario {
     const withJob = (jobs: TrackedJob[], act: (job: TrackedJob) => unknown) => () =>
       jobs.length > 0 && act(random.pick(jobs));
     const flowOf = (job: TrackedJob): [string, number][] => [[job.queue, job.id], ...job.children.flatMap(flowOf)];
+    // Release 0.3.0 could not empty a queue, but could purge the jobs in flight.
+    const widestPurge = this.#isCurrent ? 'all' : 'taken';
     const startBulk = (operation: Iterator<void>) => () => {
       this.#bulkOperation ??= operation;
     };
     random.pick([
       withJob(unfinished, (job) => this.#send('queue.discard', job.queue, [job.id])),
-      withJob(unfinished, (job) => this.#send('queue.discard_many', job.queue, [flowOf(job)])),
+      withJob(unfinished, (job) =>
+        this.#isCurrent
+          ? this.#send('queue.discard_many', job.queue, [flowOf(job)])
+          : flowOf(job).map(([name, id]) => this.#send('queue.discard', name, [id])),
+      ),
       withJob(unfinished, (job) => this.#send('queue.update', job.queue, this.#pickUpdate(job))),
       withJob(inState('dead'), (job) => this.#send('queue.retry', job.queue, [job.id])),
       withJob(inState('dead'), (job) => this.#send('queue.retry_many', job.queue, [flowOf(job).reverse()])),
@@ -335,7 +344,9 @@ class JobScenario {
       () => this.#send('queue.pause', queue, [random.pick(['', 'g']), 300]),
       startBulk(this.#redrive(queue)),
       startBulk(
-        random.chance(0.5) ? this.#redrive(queue) : this.#purge(queue, random.pick(['all', '', ...MESSAGE_STATES])),
+        random.chance(0.5)
+          ? this.#redrive(queue)
+          : this.#purge(queue, random.pick([widestPurge, '', ...MESSAGE_STATES])),
       ),
     ])();
   }
@@ -355,6 +366,11 @@ class JobScenario {
   }
 
   *#redrive(queue: string): Generator<void> {
+    if (!this.#isCurrent) {
+      // Release 0.3.0 had no cursor.
+      this.#send('queue.redrive', queue, [0]);
+      return;
+    }
     const unseen = new Set(this.#ledger.unfinished);
     this.#reprioritized.clear();
     let cursor: ArgumentOf<'queue.redrive_page'>[1] = null;

@@ -421,7 +421,9 @@ class ShardAndModel {
           name,
           nacked((job) => {
             model.clearPoisonSuspicion(job);
-            model.requeueWithoutExpiry(job, delay ?? 0);
+            // A worker confirms a delivery before it starts the handler, and an unstarted job can still expire.
+            if (model.hasNewestRules && job.isUnconfirmed) model.requeue(job, delay ?? 0);
+            else model.requeueWithoutExpiry(job, delay ?? 0);
           }),
         );
         break;
@@ -469,6 +471,8 @@ class ShardAndModel {
       });
       return;
     }
+    // The response to `queue.take` is rebuilt from its message, which a purge can have removed.
+    const isPurged = selected.form === 'take' && selected.delivered.some(([job]) => !model.jobs.includes(job));
     model.cancel(isSelected);
     model.serveWaiters(selected.queue);
     model.serveFreedWorkers();
@@ -478,7 +482,7 @@ class ShardAndModel {
       replica.run(selected.session, selected.lane, 'lane.void', [], { confirmed }),
     );
     for (const applied of voided) {
-      expect(responseOf(applied.outcome)).to.equal('VOID');
+      expect(responseOf(applied.outcome)).to.equal(isPurged ? 'LANE_FORGOTTEN' : 'VOID');
       this.#checkSettledWaiters(applied);
     }
     model.settledWaiters = [];
