@@ -228,8 +228,8 @@ export class Client implements Cluster {
   }
 
   /**
-   * Runs a command or a read with the caller's own policy. Used by the HTTP gateway and the BullMQ backend, and not part
-   * of the public `Cluster`.
+   * Runs a command or a read with the caller's own policy. Used by the HTTP gateway and the BullMQ backend, and not
+   * part of the public `Cluster`.
    */
   request<N extends OperationName>(
     name: N,

@@ -17,6 +17,6 @@ export interface CompactionState {
   readonly after: StoredSizes | null;
   /** Why the compaction failed, or null. */
   readonly error: string | null;
-  /** True if the compaction erases all deleted data. */
+  /** True if the compaction erases all deleted data. Without it, the CLI of 0.10.0 reports a purge as failed. */
   readonly erases: boolean;
 }

@@ -63,7 +63,9 @@ export async function loadReleasedReplica(release: string, directory: string): P
   return hasReplica ? Replica : withCurrentDigest(Replica);
 }
 
-/** Release 0.2.0 has no digest either, so an empty state machine of this build hashes its rows. Reads are not supported. */
+/**
+ * Release 0.2.0 has no digest either, so an empty state machine of this build hashes its rows. Reads are not supported.
+ */
 function withCurrentDigest(Replica: ReplicaClass): ReplicaClass {
   return class extends Replica {
     override readonly machine: TestReplica['machine'];
@@ -78,7 +80,10 @@ function withCurrentDigest(Replica: ReplicaClass): ReplicaClass {
   };
 }
 
-/** Installs the imported packages in the versions that the checkout has locked. `npm ci` would take minutes for all others. */
+/**
+ * Installs the imported packages in the versions that the checkout has locked. `npm ci` would take minutes for all
+ * others.
+ */
 function installLocked(imports: readonly string[], checkout: string, prefix: string): void {
   const { packages } = JSON.parse(readFileSync(join(checkout, 'package-lock.json'), 'utf8'));
   const names = new Set(imports.filter((path) => !isBuiltin(path)).map((path) => /^(@.+?\/)?[^/]+/.exec(path)?.[0]));

@@ -20,7 +20,9 @@ export interface RulesComparison {
   readonly text: string;
 }
 
-/** Gets the side that a comparison has chosen, and returns the side that the state machine takes: true is the old one. */
+/**
+ * Gets the side that a comparison has chosen, and returns the side that the state machine takes: true is the old one.
+ */
 export type SideObserver = (comparison: RulesComparison, isOld: boolean) => boolean;
 
 /** @throws if the source compares a rules version in a form that cannot be observed */

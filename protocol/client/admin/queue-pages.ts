@@ -1,3 +1,4 @@
+/** Reads one shard's queues a page at a time, for listings that must survive an unavailable shard. */
 import { RESTORING_PAUSE_MS } from '../../schema/services/queues/queue-core.js';
 import { fromPositional } from '../../schema/services/queues/queue-settings.js';
 import type { CallOptions, Cluster } from '../types.js';

@@ -273,7 +273,7 @@ export class CacheHost<R> implements ClientService {
         return;
       }
       const encodeBodyAt = (now_ms: number) => encodeSave(owner, batch, now_ms);
-      // Stop if `line.save` fails, as it does while any member runs the previous release.
+      // After a failure of `line.save`, the remaining records would fail too.
       const onEnd = (executed: boolean) => sendNext(group, executed ? records : []);
       this.#persistRecords(group, { operation: LINE_OPERATIONS.save, encodeBodyAt }, batch, onWritten, onEnd);
     };

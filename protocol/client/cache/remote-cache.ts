@@ -10,8 +10,7 @@ import {
 } from '../../coherence/wire.js';
 import { encode } from '../../encoding/codec.js';
 import { ConcordError } from '../../errors.js';
-import type { ResultOf } from '../../schema/operations.js';
-import { type ArgumentOf, OPERATIONS } from '../../schema/operations.js';
+import { type ArgumentOf, OPERATIONS, type ResultOf } from '../../schema/operations.js';
 import { routeOperation } from '../../schema/routing.js';
 import { READ_FLAGS } from '../../schema/services/cache.js';
 import { INCREMENT_RESULT } from '../../schema/services/key-operations.js';

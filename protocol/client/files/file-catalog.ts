@@ -2,22 +2,21 @@
 
 import type { FieldValue } from '../../encoding/fields.js';
 import { ConcordError } from '../../errors.js';
+import type { ResultOf } from '../../schema/operations.js';
 import type { Decoded } from '../../schema/primitives/params.js';
 import { COORDINATION_DESTINATION } from '../../schema/routing.js';
-import { type FILE_DESCRIPTION, FILE_SERVICE, PUT_PARAMS, STAT_RESULT } from '../../schema/services/files.js';
+import { type FILE_DESCRIPTION, PUT_PARAMS, STAT_RESULT } from '../../schema/services/files.js';
 import { type ResolvedOptions, toVersionCondition } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
-import type { CallOptions, CallResponse } from '../session/types.js';
+import type { CallOptions } from '../session/types.js';
 import type { ChunkClient, ChunkOptions, FileCopies } from './chunk-client.js';
 import type { StoredFile, TransferOptions } from './types.js';
 import type { UploadedFile } from './upload.js';
 
-const { operations } = FILE_SERVICE;
-
 /** Maximum attempts to replicate a file's chunks if the commit rejects the copies as too old or too few. */
 export const REPLICATE_ATTEMPTS_MAX = 5;
 
-export type CatalogFileRow = NonNullable<FieldValue<(typeof operations)['file.find']['result']>>;
+export type CatalogFileRow = NonNullable<ResultOf<'file.find'>>;
 export type DescribedFileRow = Decoded<typeof STAT_RESULT>;
 export type FileTypeAndMetadata = FieldValue<typeof FILE_DESCRIPTION>;
 
@@ -48,18 +47,14 @@ export class FileCatalog {
   }
 
   async find(path: string, version: number, options: CallOptions): Promise<CatalogFileRow | undefined> {
-    const row = await this.#connection.request(COORDINATION_DESTINATION, 'file.find', [path, version], options, {
-      toResult: ({ value }) => operations['file.find'].result.check(value),
-    });
+    const row = await this.#connection.request(COORDINATION_DESTINATION, 'file.find', [path, version], options);
     this.isKnownSupported = true;
     return row ?? undefined;
   }
 
   /** Finds a file version with its content type, metadata and dates, as far as the nodes' release has them. */
   async stat(path: string, version: number, options: CallOptions): Promise<DescribedFileRow | undefined> {
-    const found = await this.#connection.request(COORDINATION_DESTINATION, 'file.stat', [path, version], options, {
-      toResult: ({ value }) => operations['file.stat'].result.check(value),
-    });
+    const found = await this.#connection.request(COORDINATION_DESTINATION, 'file.stat', [path, version], options);
     this.isKnownSupported = true;
     return found === null ? undefined : STAT_RESULT.toFields(found);
   }
@@ -101,13 +96,10 @@ export class FileCatalog {
     const condition = toVersionCondition(ifVersion);
     const contents = { root, size, sha256, hash_state: hashState };
     const file = PUT_PARAMS.toTuple({ path, ...contents, staged_at, nodes: [...nodes], condition, expire_ms });
-    const decode = ({ value }: CallResponse) => decodeFileVersion(value);
-    const version = await this.#chunkClient().requests.run(callOptions, options, (options) =>
+    const [version] = await this.#chunkClient().requests.run(callOptions, options, (options) =>
       description === undefined
-        ? this.#connection.request(COORDINATION_DESTINATION, 'file.put', file, options, { toResult: decode })
-        : this.#connection.request(COORDINATION_DESTINATION, 'file.describe', [file, description], options, {
-            toResult: decode,
-          }),
+        ? this.#connection.request(COORDINATION_DESTINATION, 'file.put', file, options)
+        : this.#connection.request(COORDINATION_DESTINATION, 'file.describe', [file, description], options),
     );
     const hash = (sha256 ?? root).toString('hex');
     return { path, version, size, sha256: hash, on: [...nodes].sort(), missing: this.membersExcept(nodes) };
@@ -117,9 +109,4 @@ export class FileCatalog {
     const ids = this.#connection.links.members.map(({ id }) => id);
     return ids.filter((id) => !nodes.includes(id)).sort();
   }
-}
-
-export function decodeFileVersion(value: unknown): number {
-  const [version] = operations['file.put'].result.check(value);
-  return version;
 }

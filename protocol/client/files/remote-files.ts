@@ -4,6 +4,7 @@ import { Readable } from 'node:stream';
 import type { FieldError, FieldValue } from '../../encoding/fields.js';
 import { ConcordError } from '../../errors.js';
 import { findPathProblem } from '../../schema/file-path.js';
+import type { ArgumentOf, ResultOf } from '../../schema/operations.js';
 import { COORDINATION_DESTINATION } from '../../schema/routing.js';
 import {
   FILE_CLIENT_PREFIX,
@@ -33,13 +34,7 @@ import { FileAppender } from './appender.js';
 import { ChunkClient } from './chunk-client.js';
 import { CHUNK_BYTES, checkFileSize, openSource, yieldOnce } from './chunks.js';
 import { ChunkStream, checkRange, type FetchedChunk, fetchChunkHashes, fetchChunks, trimChunks } from './download.js';
-import {
-  type DescribedFileRow,
-  decodeFileVersion,
-  FileCatalog,
-  type FileTypeAndMetadata,
-  type FileWrite,
-} from './file-catalog.js';
+import { type DescribedFileRow, FileCatalog, type FileTypeAndMetadata, type FileWrite } from './file-catalog.js';
 import { FILE_OPTIONS } from './options.js';
 import { SmallFiles } from './small-files.js';
 import type { PeekResult } from './source-budget.js';
@@ -219,7 +214,6 @@ export class RemoteFiles implements Files, ClientService {
         'file.scan',
         [prefix, after, pageSize, checkFlag('removed', removed)],
         options,
-        { toResult: ({ value }) => operations['file.scan'].result.check(value) },
       );
       for (const [[path, version, size, sha256, age_ms, on], dates] of rows) {
         after = path;
@@ -262,15 +256,13 @@ export class RemoteFiles implements Files, ClientService {
   async versions(path: string, rawOptions?: CallOptions, ...surplus: unknown[]): Promise<readonly FileVersion[]> {
     const options = FILE_OPTIONS.versions.check(rawOptions, surplus);
     this.#checkPathAndOptions(path, options);
-    return this.#connection.request(COORDINATION_DESTINATION, 'file.versions', [path], options, {
-      toResult: ({ value }) =>
-        operations['file.versions'].result.check(value).map(([version, size, sha256, age_ms]) => ({
-          version,
-          size,
-          sha256: sha256?.toString('hex') ?? null,
-          age_ms,
-        })),
-    });
+    const rows = await this.#connection.request(COORDINATION_DESTINATION, 'file.versions', [path], options);
+    return rows.map(([version, size, sha256, age_ms]) => ({
+      version,
+      size,
+      sha256: sha256?.toString('hex') ?? null,
+      age_ms,
+    }));
   }
 
   async revert(path: string, version: number, rawOptions: CallOptions = {}, ...surplus: unknown[]): Promise<FileState> {
@@ -331,14 +323,19 @@ export class RemoteFiles implements Files, ClientService {
     return checkLifetime('expire_ms', expire_ms);
   }
 
-  #runCommand<N extends 'file.remove' | 'file.move' | 'file.revert'>(
+  async #runCommand<N extends 'file.remove' | 'file.move' | 'file.revert'>(
     name: N,
-    argument: FieldValue<(typeof operations)[N]['argument']>,
+    argument: ArgumentOf<N>,
     options: CallOptions,
   ): Promise<number> {
-    return this.#connection.request(COORDINATION_DESTINATION, name, argument as never, options, {
-      toResult: ({ value }) => decodeFileVersion(value),
-    });
+    const result: ResultOf<'file.put'> = await this.#connection.request(
+      COORDINATION_DESTINATION,
+      name,
+      argument,
+      options,
+    );
+    const [version] = result;
+    return version;
   }
 }
 

@@ -66,12 +66,13 @@ export function createSemaphore(
         throwInvalid(
           `the limit of a semaphore must be an integer from 0 to ${PERMITS_MAX}, got ${describeValue(newLimit)}`,
         );
-      return await connection.request(COORDINATION_DESTINATION, 'sem.set', [name, newLimit], options, {
-        toResult: ({ value }) => {
-          const [limit, free, held] = value;
-          return { limit, free, held };
-        },
-      });
+      const [limit, free, held] = await connection.request(
+        COORDINATION_DESTINATION,
+        'sem.set',
+        [name, newLimit],
+        options,
+      );
+      return { limit, free, held };
     },
   };
 }

@@ -6,6 +6,7 @@ import { UNSCALED_SHARD_COUNT } from '../../../node/state-machine/scaled-limits.
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { Field } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
+import { isRetired } from '../../../protocol/schema/operations.js';
 import type { LimitDeclaration } from '../../../protocol/schema/services/service.js';
 import { mergeDeclarations } from '../../../protocol/schema/services/services.js';
 import { hashedPart, hashName, SHARDS_DEFAULT, shardOf } from '../../../protocol/schema/shards.js';
@@ -39,8 +40,7 @@ const DESCRIBED_PAGES = ['messages', 'peer-messages', 'limits'] as const;
 
 const SUPERSEDED_INTRODUCTION = `## Superseded operations
 
-Nodes still serve these operations, but a new client should send their successors. It needs one as a fallback only if a
-node of the previous release rejects the successor with \`UNKNOWN_COMMAND\`.`;
+Nodes still serve these operations, but a new client should send their successors.`;
 
 /**
  * An example message in the protocol documentation: its fields as an array in text notation, and its encoded bytes in
@@ -135,9 +135,10 @@ function renderEnvelope(content: string): string {
 }
 
 function renderOperationIndex(): string {
-  const rows = [...groupOperationsByPage()].map(([title, operations]) =>
-    renderRow(`[${title}](reference/${toFileName(title)})`, operations.map(({ name }) => renderCode(name)).join(', ')),
-  );
+  const rows = [...groupOperationsByPage()].map(([title, operations]) => {
+    const names = operations.filter((operation) => !isRetired(operation)).map(({ name }) => renderCode(name));
+    return renderRow(`[${title}](reference/${toFileName(title)})`, names.join(', '));
+  });
   return [renderTableHeader('Page', 'Operations'), ...rows].join('\n');
 }
 

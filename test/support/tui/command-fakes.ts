@@ -55,8 +55,8 @@ export function withoutRequestId(argument: unknown): Record<string, unknown> {
 export type PresetResponses = Record<string, unknown>;
 
 /**
- * The search for a BullMQ queue of the same name, and for the load of a key. Without a preset response, these reads fail
- * and are not recorded.
+ * The search for a BullMQ queue of the same name, and for the load of a key. Without a preset response, these reads
+ * fail and are not recorded.
  */
 const ADVISORY_READS = ['queue.list', 'line.inspect'];
 

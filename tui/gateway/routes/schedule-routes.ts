@@ -63,8 +63,10 @@ async function* listSchedules(
   // Release 0.2.0 accepted a schedule with an empty name, and '' as a position would restart the listing.
   for (let cursor = after; !isPastNative;) {
     const position = cursor && (cursor.slice(NATIVE.length) || '\0');
-    const { value } = await cluster.read('schedule.list', [position, PAGE_LENGTH_MAX], { ...options, queue: name });
-    const rows = value;
+    const { value: rows } = await cluster.read('schedule.list', [position, PAGE_LENGTH_MAX], {
+      ...options,
+      queue: name,
+    });
     if (rows.length === 0) break;
     for (const row of rows) {
       const schedule = decodeSchedule(row);

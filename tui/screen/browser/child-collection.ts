@@ -24,8 +24,7 @@ export function createChildCollection(parentQueue: string, parentId: number): Co
           ...options,
           queue: parentQueue,
         });
-        const page = value;
-        const rows = page === null ? [] : CHILD_PAGE.toFields(page).rows.map(CHILD_ROW.toFields);
+        const rows = value === null ? [] : CHILD_PAGE.toFields(value).rows.map(CHILD_ROW.toFields);
         if (rows.length === 0) return;
         const items = rows.map(
           ({ queue, id, state, error }, index): ListItem => ({

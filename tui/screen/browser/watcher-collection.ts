@@ -1,3 +1,4 @@
+/** The browser's list of the sessions that watch a key or a key prefix. */
 import type { Collection } from './collection.js';
 import { createClientLookup } from './optional-reads.js';
 import { matchingItems, matchingShardPages, unfiltered } from './paged-rows.js';

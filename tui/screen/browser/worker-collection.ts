@@ -1,3 +1,4 @@
+/** The browser's list of workers: for each queue, the sessions that have its jobs in flight or wait for jobs. */
 import { formatCount } from '../../format/format.js';
 import type { Collection, ListItem } from './collection.js';
 import { createClientLookup } from './optional-reads.js';

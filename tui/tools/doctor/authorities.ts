@@ -32,10 +32,8 @@ export function buildAuthorityReport(status: AuthorityStatus, place = DEFAULT_PL
 
 /** Nodes that expect different names work only while every certificate has all of those names. */
 function checkTlsNames({ nodes }: AuthorityStatus, place: CommandPlace): DoctorFinding[] {
-  const reporting = nodes.filter(({ tls_name }) => tls_name !== undefined);
-  if (new Set(reporting.map(({ tls_name }) => tls_name?.toLowerCase())).size < 2)
-    return checkClientNames(reporting, place);
-  const names = joinNames(reporting.map(({ id, tls_name }) => `${id} expects ${tls_name}`));
+  if (new Set(nodes.map(({ tls_name }) => tls_name.toLowerCase())).size < 2) return checkClientNames(nodes, place);
+  const names = joinNames(nodes.map(({ id, tls_name }) => `${id} expects ${tls_name}`));
   const remedy =
     'set the same `tls_name` on all nodes, and restart them one by one: the new name if you are following "Changing the name" in the manual, and otherwise the name after the @ in your secrets';
   return [warningFinding(`nodes expect different names in certificates: ${names}`, remedy)];

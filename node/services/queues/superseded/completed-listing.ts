@@ -1,4 +1,4 @@
-/** Serves `queue.completed`. */
+/** Replays `queue.completed`. */
 import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import { ResponsePage } from '../../../engine/paging.js';

@@ -166,7 +166,7 @@ export class Connection implements ClientUser {
   checkServer(queue: string): void {
     const { clusterKey, cluster } = this.shared.client;
     // Factories with different clients or addresses can use one cluster, which shows once they are connected.
-    const identity = (cluster as Partial<Client> | undefined)?.clusterIdentity;
+    const identity = (cluster as Client | undefined)?.clusterIdentity;
     if (identity) bindQueue(identity, queue, this.#database);
     bindQueue(clusterKey, queue, this.#database);
   }

@@ -21,7 +21,7 @@ type Options = { readonly timeout_ms: number; readonly signal?: AbortSignal };
 /** Redis runs other calls after this many jobs of a bulk call. The commands limit a call that skips most jobs. */
 const BULK_TURN = { jobs: 1000, commands: 32 };
 
-/** Policy for the extension of a job's lock, which must wait neither for an upload nor for the jobs that are being added. */
+/** Policy for the extension of a job's lock, which must wait neither for uploads nor for added jobs. */
 export const LOCK_RENEWAL_POLICY: WaitListeners = { order: { scope: {}, isIndependent: true } };
 
 export class NativeQueue {

@@ -7,8 +7,7 @@
 import { JOB_DELIVERY } from '../../../schema/services/queues/queue-fields.js';
 import type { Client } from '../../cluster.js';
 import type { Delivered } from './fetcher.js';
-import type { NativeQueue } from './native-queue.js';
-import { LOCK_RENEWAL_POLICY } from './native-queue.js';
+import { LOCK_RENEWAL_POLICY, type NativeQueue } from './native-queue.js';
 
 // An application's tests may replace the global with a fake.
 const { setTimeout } = globalThis;

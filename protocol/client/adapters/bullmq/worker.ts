@@ -20,8 +20,7 @@ import { decodeSavedState, parseBody, toJobJson, toMs, toReference, toRetention 
 import { describeFailedChild, readJob } from './jobs.js';
 import type { KeptJobs } from './kept-jobs.js';
 import type { JobMetrics } from './metrics.js';
-import type { NativeQueue } from './native-queue.js';
-import { LOCK_RENEWAL_POLICY } from './native-queue.js';
+import { LOCK_RENEWAL_POLICY, type NativeQueue } from './native-queue.js';
 import type { ClientRegistration } from './registration.js';
 import { ResultSender } from './result-sender.js';
 import type { Retries } from './retries.js';

@@ -193,12 +193,12 @@ export class Delivery<Job> implements Message<Job> {
     const onUploading = (wait: Promise<void>) => {
       for (const delivery of deliveries) void delivery.#keepDuringUpload(wait);
     };
-    const scope = deliveries[0]?.uploadOrder;
+    const scope = deliveries[0]?.uploadScope;
     return { ...policy, order: scope ? { scope } : 'producer', onUploading };
   }
 
   /** The settlements of a queue's consumed messages keep their order, and so do their follow-up jobs. */
-  protected get uploadOrder(): object {
+  protected get uploadScope(): object {
     return this.#context;
   }
 

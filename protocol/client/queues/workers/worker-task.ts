@@ -280,7 +280,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
   }
 
   /** Concurrent handlers have no order, so the worker's other jobs need not wait for an upload. */
-  protected override get uploadOrder(): object {
+  protected override get uploadScope(): object {
     return this;
   }
 

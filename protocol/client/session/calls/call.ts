@@ -103,8 +103,8 @@ export interface CommandSpec extends CommandPolicy {
 }
 
 /**
- * The version of `CommandPolicy` and of the client's members that are not part of the public `Cluster`. Raise it if they
- * change, because the BullMQ backend can get its client from another copy of the library.
+ * The version of `CommandPolicy` and of the client's members that are not part of the public `Cluster`. Raise it if
+ * they change, because the BullMQ backend can get its client from another copy of the library.
  */
 export const CLIENT_INTERNALS_VERSION = 1;
 

@@ -12,7 +12,7 @@ export function responseValue<R>({ value }: CallResponse<R>): R {
 }
 
 /** @throws ConcordError INTERNAL if the response is not a number */
-export function responseNumber({ value, node }: CallResponse): number {
+export function responseNumber({ value, node }: CallResponse<number>): number {
   if (typeof value === 'number') return value;
   throw new ConcordError('INTERNAL', `node ${node} sent a malformed response: expected a number`);
 }

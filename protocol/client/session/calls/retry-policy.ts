@@ -1,7 +1,7 @@
 /** Decides from an error code whether and where the client retries a request, and decodes error responses. */
 import { decode } from '../../../encoding/codec.js';
 import { CODES, ConcordError, type ErrorCode, isErrorCode, toErrorDetails } from '../../../errors.js';
-import { ERROR_RESULT, findOperation } from '../../../schema/operations.js';
+import { ERROR_RESULT } from '../../../schema/operations.js';
 import type { MessageOf } from '../../../wire/messages.js';
 import { translateError } from '../../../wire/released-texts.js';
 
@@ -30,17 +30,16 @@ const RETRY_ACTIONS: Partial<Record<ErrorCode, RetryAction>> = {
 const SEQUENCE_UNUSED_CODES: ReadonlySet<string> = new Set(['RETRY', 'LANE_GAP', 'WINDOW_FULL', 'SESSION_EXPIRED']);
 
 /** Errors that a retry of the same command would get again, possibly forever. */
-const PERMANENT_ERROR_CODES: ReadonlySet<ErrorCode> = new Set(['FORBIDDEN', 'INVALID', 'TOO_BIG', 'NO_SPACE']);
-
-/**
- * The last entry format version whose `mustRun` operations only release what the cluster granted. The cluster supports
- * these operations, so UNKNOWN_COMMAND only means that the leader has not reached all members yet.
- */
-const RELEASE_OPERATIONS_VERSION = 2;
+const PERMANENT_ERROR_CODES: ReadonlySet<ErrorCode> = new Set([
+  'FORBIDDEN',
+  'INVALID',
+  'TOO_BIG',
+  'NO_SPACE',
+  'UNKNOWN_COMMAND',
+]);
 
 /** True if even a `mustRun` command must fail with `code`, because retrying it would block its lane. */
-export function isPermanentError(code: ErrorCode, operation: number): boolean {
-  if (code === 'UNKNOWN_COMMAND') return (findOperation(operation)?.operation.since ?? 1) > RELEASE_OPERATIONS_VERSION;
+export function isPermanentError(code: ErrorCode): boolean {
   return PERMANENT_ERROR_CODES.has(code);
 }
 

@@ -599,7 +599,7 @@ export class Lane implements BatchingLane {
    */
   #rejectCall(call: Call, error: ConcordError): void {
     this.#pipeline.scheduleResend(call);
-    if (call.isVoided || (call.mustRun && !isPermanentError(error.code, call.operation))) {
+    if (call.isVoided || (call.mustRun && !isPermanentError(error.code))) {
       this.#pipeline.route.backOff();
       return;
     }

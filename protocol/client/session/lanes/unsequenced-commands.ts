@@ -92,7 +92,7 @@ export class UnsequencedCommands {
 
   #onResponse(command: UnsequencedCommand, response: NodeResponse, link: Link): void {
     const error = response.kind === 'failure' ? errorFromFailure(response) : undefined;
-    if (error === undefined || error.code === 'SESSION_EXPIRED' || isPermanentError(error.code, 0)) {
+    if (error === undefined || error.code === 'SESSION_EXPIRED' || isPermanentError(error.code)) {
       this.#uncommitted.delete(command);
       return;
     }

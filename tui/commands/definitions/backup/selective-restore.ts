@@ -242,7 +242,7 @@ export class SelectiveRestore {
   readonly #target: RestoreTarget = {
     send: async (operation, argument, queue) => {
       const method = OPERATIONS[operation].kind;
-      return (await this.#cluster[method](operation, argument, { ...this.#options, queue })).value as never;
+      return (await this.#cluster[method](operation, argument, { ...this.#options, queue })).value;
     },
     wait: async (attempts, problem) => {
       if (attempts * RETRY_MS > this.#call.timeout_ms) throw new ConcordError('TIMEOUT', problem, { definite: true });

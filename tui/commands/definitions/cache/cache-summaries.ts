@@ -67,8 +67,7 @@ async function watchCopies(key: string, call: CommandCall) {
 }
 
 async function findHolders(cluster: Cluster, key: string, options: CallOptions) {
-  const { value } = await cluster.read('line.find', [], { ...options, queue: key });
-  const line = value;
+  const { value: line } = await cluster.read('line.find', [], { ...options, queue: key });
   const { version = 0, owner = 0, sharers = [] } = line === null ? {} : LINE_STATUS.toFields(line);
   return { version, isShared: sharers.length > 0, sessions: owner === 0 ? sharers : [owner] };
 }

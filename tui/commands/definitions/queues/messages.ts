@@ -110,14 +110,16 @@ export async function receiveMessages(
   let messages: { readonly id: number; readonly body: unknown }[];
   if (mode === 'consume') messages = await consume(wait);
   else {
-    const listOf = ({ value }: CallResponse) =>
-      (mode === 'dequeue' && value ? [value] : (value ?? [])) as StoredMessage[];
     const options = { ...call.callOptions(call.node, wait), queue, onError };
     try {
-      receipt = await (mode === 'dequeue'
-        ? cluster.command('queue.dequeue', [wait], options)
-        : cluster.command('queue.consume', [n, wait, visibility, true], options));
-      return toResult(receipt, new Map(listOf(receipt).map(([id, body]) => [id, decodePlainBody(body)])));
+      const toBodies = (list: readonly (readonly [id: number, body: Buffer, ...unknown[]])[]) =>
+        new Map(list.map(([id, body]) => [id, decodePlainBody(body)]));
+      if (mode === 'dequeue') {
+        const taken = await cluster.command('queue.dequeue', [wait], options);
+        return toResult(taken, toBodies(taken.value ? [taken.value] : []));
+      }
+      const consumed = await cluster.command('queue.consume', [n, wait, visibility, true], options);
+      return toResult(consumed, toBodies(consumed.value));
     } catch (error) {
       messages = await consumeRefused(error, () =>
         consume(Math.max(0, Math.floor(start_ms + wait - performance.now()))),

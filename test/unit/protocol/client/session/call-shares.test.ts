@@ -1,7 +1,6 @@
 import { expect } from 'chai';
 import * as fc from 'fast-check';
-import type { CommandOrder } from '../../../../../protocol/client/session/calls/call.js';
-import { Call, type CallOwner } from '../../../../../protocol/client/session/calls/call.js';
+import { Call, type CallOwner, type CommandOrder } from '../../../../../protocol/client/session/calls/call.js';
 import { QUEUED_BYTES_MAX, SendQueue } from '../../../../../protocol/client/session/lanes/send-queue.js';
 import { OPERATIONS, type OperationName } from '../../../../../protocol/schema/operations.js';
 import { hashedPart } from '../../../../../protocol/schema/shards.js';
