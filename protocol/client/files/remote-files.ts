@@ -1,7 +1,7 @@
 /** Implements `cluster.files`. The coordination group stores names and versions, and the nodes store the content. */
 
 import { Readable } from 'node:stream';
-import type { FieldError, FieldValue } from '../../encoding/fields.js';
+import type { FieldError } from '../../encoding/fields.js';
 import { ConcordError } from '../../errors.js';
 import { findPathProblem } from '../../schema/file-path.js';
 import type { ArgumentOf, ResultOf } from '../../schema/operations.js';
