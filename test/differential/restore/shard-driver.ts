@@ -5,6 +5,7 @@ import {
   encodeTickEntry,
   encodeTimestampEntry,
 } from '../../../node/engine/log-entries.js';
+import { NEWEST_ENTRY_VERSION } from '../../../node/raft/entry-batch.js';
 import { ShardQueueService } from '../../../node/services/queues/queues.js';
 import { QueueExporter } from '../../../node/services/queues/restore/queue-exporter.js';
 import { decode } from '../../../protocol/encoding/codec.js';
@@ -25,6 +26,7 @@ export class ShardDriver {
   /** The sessions below `sessionIdBound` belong to earlier clients. */
   constructor(pair: ReplicaPair, sessionIdBound = 1) {
     this.pair = pair;
+    pair.rulesVersion = NEWEST_ENTRY_VERSION;
     this.#clients = new SimulatedClients(pair, () => {});
     this.#clients.readsChunks = () => true;
     while (this.#clients.sessionIdBound < sessionIdBound) this.#clients.openSession();

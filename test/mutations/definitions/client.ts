@@ -44,12 +44,12 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: 'protocol/client/session/connection.ts',
-        before: 'return this.lane(destination.group).submit(spec, resolved) as Promise<T>;',
+        before: 'return this.lane(destination.group).submit(spec, resolved);',
         after: `const submit = () => this.lane(destination.group).submit(spec, resolved);
       return submit().catch((error: unknown) => {
         if (error instanceof ConcordError && error.code === 'TIMEOUT') return submit();
         throw error;
-      }) as Promise<T>;`,
+      });`,
       },
     ],
     caughtBy: {

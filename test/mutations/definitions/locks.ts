@@ -590,8 +590,8 @@ const LOCK_CLIENT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: SESSION_HOLDS_FILE,
-        before: 'acceptOrDefer, {\n      onLateResult: discard,\n    });',
-        after: 'acceptOrDefer, {});',
+        before: '{ toResult: acceptOrDefer, onLateResult: discard }',
+        after: '{ toResult: acceptOrDefer }',
       },
     ],
     caughtBy: {

@@ -280,7 +280,7 @@ export async function runSeed(
   const { stackTraceLimit } = Error;
   // Workers send the stack traces of failed jobs. Those depend on the caller and on file paths, which would make the
   // run nondeterministic.
-  if (['jobs', 'workers', 'flows', 'transactions'].includes(config.workload)) Error.stackTraceLimit = 0;
+  if (['jobs', 'workers', 'flows', 'transactions', 'large-jobs'].includes(config.workload)) Error.stackTraceLimit = 0;
   try {
     const result = await (config.workload === 'file-safety'
       ? runFileSafety(seed, cluster, config)

@@ -1,8 +1,10 @@
 /** Tests that invalid input and connection floods from unknown peers do not affect members or clients. */
+
 import { expect } from 'chai';
 import type { Cluster } from '../../../../protocol/client/types.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import type { Socket } from '../../../../protocol/platform/env.js';
+import { OLDEST_PEER_ENTRY_VERSION } from '../../../../protocol/wire/version-floor.js';
 import type { SimulatedCluster } from '../../cluster/cluster.js';
 import { type LoadedCluster, RawClient, STEP_TIMEOUT_MS, startClusterUnderLoad } from '../scenario-helpers.js';
 
@@ -129,7 +131,7 @@ describe('misbehaving connections to a node', () => {
       incarnation,
       bootstrapped: true,
       recorded,
-      features: ['entries:9'],
+      features: [`entries:${OLDEST_PEER_ENTRY_VERSION}`],
     };
     const impostor = await new RawClient(cluster, 'n1', hello).waitUntilConnected();
     const header = { group: 's0', term: (term ?? 0) + 1, previousIndex: 0, previousTerm: 0, commit: 0 };

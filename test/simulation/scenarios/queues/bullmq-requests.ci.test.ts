@@ -1,5 +1,6 @@
 /** Counts the requests that each method of the BullMQ backend makes through the client library. */
 // BullMQ's dependencies define globals, which must exist before the first test.
+import { OPERATIONS, type OperationName } from '../../../../protocol/schema/operations.js';
 import 'bullmq';
 import type * as library from 'bullmq';
 import { expect } from 'chai';
@@ -139,7 +140,8 @@ function recordCalls<T extends object>(target: T, calls: string[]): T {
       return (...args: unknown[]) => {
         const result = member.apply(target, args);
         if (name === 'queue' || name === 'cache') return recordCalls(result, calls);
-        if (name !== 'findSendBlocker') calls.push(String(name));
+        if (name === 'request') calls.push(OPERATIONS[args[0] as OperationName].kind);
+        else if (name !== 'findSendBlocker') calls.push(String(name));
         return result;
       };
     },

@@ -24,7 +24,7 @@ describe('a retired operation', () => {
   it('is refused with its successor, also with a fencing token, and later commands of the session run', async () => {
     const generator = new ValueGenerator(new RandomChoices(1));
     const { token } = await cluster.result(client.lock('guard').acquire());
-    expect(RETIRED).to.have.length(12);
+    expect(RETIRED).to.have.length(14);
     for (const [name, { kind, argument, supersededBy }] of RETIRED)
       for (const fence of [{}, { fence: `guard:${token}` }]) {
         const options = { ...fence, ...(name.startsWith('line.') ? { key: 'k' } : { queue: 'jobs' }) };
