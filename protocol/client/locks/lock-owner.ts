@@ -69,6 +69,8 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
   readonly #activeOwners: Map<number, ClientLockOwner>;
   readonly #holdByLock = new Map<string, LockHold>();
   readonly #handles = new Set<LockHandle>();
+  /** The handles that have expired on this client since the last acquisition, and that the cluster may still have. */
+  readonly #expiredHandles: LockHandle[] = [];
   #requestsInFlight = 0;
   /** The fencing token of each lock lost during a request, because the loss can be reported before the grant. */
   #revokedTokenByLock: Map<string, number> | undefined;
@@ -109,6 +111,8 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     const { owner } = this;
     const note = checkNote(options.note ?? '');
     if (this.#sessionHolds.keptHandles.size > 0) this.#releaseKept(locks.map(([name]) => name));
+    // Cluster time excludes outages, so this request could otherwise reenter an expired hold, and end with it.
+    for (const { name, token } of this.#expiredHandles.splice(0)) this.#releaseToken(name, token);
     const buildArgument = () =>
       ACQUIRE_PARAMS.toTuple({
         owner,
@@ -223,14 +227,20 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     if (hold.expiry !== undefined && hold.expiry.at_ms <= at_ms) return;
     const { timers } = this.#sessionHolds.connection;
     if (hold.expiry !== undefined) timers.clear(hold.expiry.timer);
-    const timer = new CallbackTimer(() =>
-      // An announcement can be about an earlier shared hold with the same token, in which case a release is needed.
-      hold.isBeingRevoked
-        ? this.onHoldEnded(hold.name, hold.token, reason)
-        : this.#sessionHolds.markLost([...hold.handles], reason),
-    );
+    const timer = new CallbackTimer(() => this.#onExpired(hold, reason));
     hold.expiry = { timer, at_ms };
     timers.set(timer, at_ms - timers.now());
+  }
+
+  #onExpired(hold: LockHold, reason: string): void {
+    // An announcement can be about an earlier shared hold with the same token, in which case a release is needed now.
+    if (hold.isBeingRevoked && hold.mode !== 'x') {
+      this.onHoldEnded(hold.name, hold.token, reason);
+      return;
+    }
+    this.#expiredHandles.push(...hold.handles);
+    this.#refuseGrantsInFlight(hold.name, hold.token);
+    this.#sessionHolds.markLost([...hold.handles], reason);
   }
 
   #endIfExpired({ expiry, handles }: LockHold): void {
@@ -269,10 +279,7 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
 
   /** Handles the cluster's report that this owner's hold of lock `name` with fencing token `token` has ended. */
   onHoldEnded(name: string, token: number, reason: string): void {
-    if (this.#requestsInFlight > 0) {
-      this.#revokedTokenByLock ??= new Map();
-      this.#revokedTokenByLock.set(name, Math.max(token, this.#revokedTokenByLock.get(name) ?? 0));
-    }
+    this.#refuseGrantsInFlight(name, token);
     const hold = this.#holdByLock.get(name);
     if (hold === undefined) return;
     // A later grant has a higher token and stays valid. A conversion raises the token of all handles of a hold.
@@ -281,6 +288,12 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     this.#sessionHolds.markLost(lostHandles, reason);
     // Shared holders have the same token, so a lost handle may belong to a later grant, which must be released.
     if (isShared) for (const _ of lostHandles) this.#releaseToken(name, token);
+  }
+
+  #refuseGrantsInFlight(name: string, token: number): void {
+    if (this.#requestsInFlight === 0) return;
+    this.#revokedTokenByLock ??= new Map();
+    this.#revokedTokenByLock.set(name, Math.max(token, this.#revokedTokenByLock.get(name) ?? 0));
   }
 
   async #trackRequest<T>(run: () => Promise<T>): Promise<T> {
