@@ -1,10 +1,12 @@
 /** Counts the commands that concurrent BullMQ calls share. */
+
 import { once } from 'node:events';
 import { mock } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import * as library from 'bullmq';
 import { expect } from 'chai';
 import { createBullMQBackend } from '../../../protocol/client/adapters/bullmq.js';
+import type { Client } from '../../../protocol/client/cluster.js';
 import type { Cluster } from '../../../protocol/client/index.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { startTestCluster, type TestCluster } from '../../../tui/testing.js';
@@ -24,8 +26,8 @@ describe('concurrent calls of the BullMQ backend', () => {
   });
   beforeEach(async () => {
     cluster = await nodes.connect({ timeout_ms: 30_000 });
-    const command = mock.method(cluster, 'command');
-    countCommands = (operation) => command.mock.calls.filter((call) => call.arguments[0] === operation).length;
+    const request = mock.method(cluster as Client, 'request');
+    countCommands = (operation) => request.mock.calls.filter((call) => call.arguments[0] === operation).length;
     app = new ScenarioApp({ library, factory: createBullMQBackend(cluster), connection: {} });
   });
   afterEach(() => app.close());
@@ -59,7 +61,7 @@ describe('concurrent calls of the BullMQ backend', () => {
     await fill(210);
     const { jobs } = startWorker({ concurrency: 200 });
     await until('all slots are busy', () => jobs.length === 200);
-    expect(countCommands('bullmq.work')).to.be.at.most(16);
+    expect(countCommands('bullmq.work')).to.be.within(1, 16);
     expect(await app.queue.getWaitingCount()).to.equal(10);
   });
 

@@ -1,9 +1,11 @@
 /** Counts the round trips of concurrent BullMQ calls, and checks that the calls keep their order. */
+
 import { mock } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import * as library from 'bullmq';
 import { expect } from 'chai';
 import { createBullMQBackend } from '../../../protocol/client/adapters/bullmq.js';
+import type { Client } from '../../../protocol/client/cluster.js';
 import type { Cluster } from '../../../protocol/client/index.js';
 import { LINE_STATUS } from '../../../protocol/schema/services/cache.js';
 import { bullMQKeyOf } from '../../../protocol/schema/services/queues/bullmq-format.js';
@@ -39,11 +41,12 @@ describe('the round trips of concurrent BullMQ calls', () => {
   /** Holds the requests and releases them together, so only a request that waits for a response starts a round. */
   async function countRounds(call: (i: number) => Promise<unknown>): Promise<number> {
     const held: (() => Promise<unknown>)[] = [];
-    for (const name of ['command', 'read'] as const) {
-      const send = cluster[name].bind(cluster) as (...args: unknown[]) => Promise<unknown>;
+    const client = cluster as Client;
+    for (const name of ['request', 'command', 'read'] as const) {
+      const send = client[name].bind(client) as (...args: unknown[]) => Promise<unknown>;
       const hold = (...args: unknown[]) =>
         new Promise((resolve, reject) => held.push(() => send(...args).then(resolve, reject)));
-      mock.method(cluster, name, hold);
+      mock.method(client, name, hold);
     }
     const calls: Promise<unknown>[] = [];
     for (const i of range(CALL_COUNT)) await setImmediate(calls.push(call(i)));
@@ -94,7 +97,7 @@ describe('the round trips of concurrent BullMQ calls', () => {
 
   it('are 2 for plain adds, which share 2 commands', async () => {
     expect(await countRounds(() => add())).to.equal(2);
-    expect(Object(cluster.command).mock.callCount()).to.equal(2);
+    expect(Object((cluster as Client).request).mock.callCount()).to.equal(2);
   });
 
   it('take no detour through a follower for a read', async () => {
