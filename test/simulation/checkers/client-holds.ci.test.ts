@@ -79,7 +79,21 @@ describe('tracking of the locks that a simulated client assumes it holds', () =>
     // The expiry was sent to both clients at the same time, and may not have reached client `a` yet.
     await cluster.advance(1);
     unblockInbound();
+    expect(await cluster.result(reacquired)).to.equal('LOCK_LOST');
+    expect(owner.holds.map(({ handle }) => handle.state)).to.deep.equal(['lost']);
+    await cluster.result(calls.releaseAll(owner, () => 0));
+  });
+
+  it("reports no violation if another client acquires a revoked lock while its former owner's re-entrant grant is delayed", async () => {
+    await cluster.result(acquire());
+    blockInbound();
+    const reacquired = acquire();
+    await cluster.advance(LOCK_LOSS_DELAY_MS);
+    await revoke(0);
+    expect(await acquireByOther()).to.equal('ok');
+    unblockInbound();
     expect(await cluster.result(reacquired)).to.equal('ok');
+    await cluster.advance(LOCK_LOSS_DELAY_MS);
     expect(owner.holds.map(({ handle }) => handle.state)).to.deep.equal(['lost', 'lost']);
     await cluster.result(calls.releaseAll(owner, () => 0));
   });
