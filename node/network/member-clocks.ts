@@ -16,8 +16,11 @@ const ROUND_TRIP_MS_MAX = 500;
  * one clock is wrong, the last node to start may be the one that determines how long the outage was.
  */
 const STARTUP_WAIT_MS = 3000;
-/** A clock that moves more than this between two samples was set, because drift alone moves it less. */
-const CLOCK_JUMP_THRESHOLD_MS = 1000;
+/**
+ * A clock that has moved by more than this is reported, even if it has only drifted. An idle leader reads the clocks
+ * only then, and would otherwise take the drift of its whole idle time for a jump.
+ */
+const REPORTED_MOVE_MS = 100;
 /** The local wall clock was set if it has moved against the monotonic clock by more than this fraction of the time. */
 const DRIFT_FRACTION_MAX = 0.1;
 
@@ -33,7 +36,7 @@ export interface MemberClocksHost {
   wall(): number;
   /** Requests a member's wall-clock time. The response echoes `sent`. */
   requestTime(member: string, sent: number): void;
-  /** Called when the agreed wall-clock time may have jumped. */
+  /** Called when the agreed wall-clock time may have jumped or drifted. */
   onClockJump(): void;
 }
 
@@ -48,6 +51,8 @@ export class MemberClocks {
   readonly #host: MemberClocksHost;
   /** Each member's wall-clock time minus this node's monotonic time, in ms. */
   readonly #offsetByMember = new Map<string, number>();
+  /** Each member's offset when its clock last caused `onClockJump`. */
+  readonly #reportedOffsetByMember = new Map<string, number>();
   /** When each clock was last sampled, and the local clock's offset at that time. */
   readonly #lastSampleByMember = new Map<string, { readonly at: number; readonly localOffset: number }>();
   /** When to sample each clock next: the local clock, and those of connected members that support `clock_ask`. */
@@ -160,13 +165,15 @@ export class MemberClocks {
   }
 
   #recordSample(member: string, wall: number, now: number): void {
-    const previous = this.#offsetByMember.get(member);
     const offset = wall - now;
     this.#scheduleSample(member, now + SAMPLE_INTERVAL_MS);
     this.#offsetByMember.set(member, offset);
     this.#lastSampleByMember.set(member, { at: now, localOffset: this.#host.wall() - now });
     this.#agreements = new WeakMap();
-    if (previous === undefined || Math.abs(offset - previous) > CLOCK_JUMP_THRESHOLD_MS) this.#host.onClockJump();
+    const reported = this.#reportedOffsetByMember.get(member);
+    if (reported !== undefined && Math.abs(offset - reported) <= REPORTED_MOVE_MS) return;
+    this.#reportedOffsetByMember.set(member, offset);
+    this.#host.onClockJump();
   }
 }
 

@@ -56,7 +56,7 @@ export interface MembershipHandlers extends LinkFailureHandlers {
   onRejection(peer: string, error: ConcordError): void;
   onAddressChanged(): void;
   onPeerMessage(peer: string, message: WireMessage): void;
-  /** Called when the wall-clock time that the members agree on may have jumped. */
+  /** Called when the wall-clock time that the members agree on may have jumped or drifted. */
   onClockJump(): void;
   onOutputQueued(connection: Connection): void;
   wasRemoved(id: string): boolean;

@@ -39,6 +39,14 @@ describe('replicated wall-clock time', () => {
     expect((await appendAndGetWallTime()) - before).to.be.closeTo(cluster.wallTime - startWallTime, 200);
   });
 
+  it('does not mistake the drift of an idle leader for a change of the clocks', async () => {
+    await setUp({ clock: () => ({ rate: 0.95, offset: 0 }) });
+    const before = await appendAndGetWallTime();
+    const { wallTime: startWallTime } = cluster;
+    await cluster.advance(100_000);
+    expect((await appendAndGetWallTime()) - before).to.be.closeTo(cluster.wallTime - startWallTime, 500);
+  });
+
   it('releases delayed jobs that became due during downtime without a client request, and appends no log entry until a job is due', async () => {
     await setUp();
     const jobs = (id: string) => cluster.machine(id).node?.groups.messageStoresOf('s0')[0]?.find('jobs');
