@@ -162,7 +162,9 @@ describeIf({ 'no deployed node': !existsSync(NODE_CONFIG_FILE) }, 'the CLI witho
     const { start } = JSON.parse(readFileSync(join(installed, 'package.json'), 'utf8')).scripts;
     for (const line of [`echo 'enqueue 5' | ${start}`, `echo 'enqueue 6' | ${start} --json`, `${start} enqueue 7`])
       expect(await run(`cd '${installed}'; ${line}`), line).to.include({ code: 0 });
-    expect(await run(`cd '${installed}'; ${start} size`)).to.deep.equal({ code: 0, output: '3\n' });
+    const { code, output } = await run(`cd '${installed}'; ${start} size`);
+    // A start that takes more than 0.5 s reports its progress.
+    expect([code, output.replaceAll(/^replaying the log .*\n/gm, '')]).to.deep.equal([0, '3\n']);
   });
 
   for (const [args, expected] of [
