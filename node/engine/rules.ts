@@ -27,6 +27,8 @@ export const RULES_V8 = 8;
 export const RULES_V9 = 9;
 /** The state machine behaviour of release 0.10.0. */
 export const RULES_V10 = 10;
+/** The state machine behaviour of release 0.11.0. */
+export const RULES_V11 = 11;
 
 const RULES_ROW_KEY = 0;
 
