@@ -23,20 +23,25 @@ export interface RestoreMark {
 }
 
 const NAME = text(LIMITS.name_length_max);
-const MARK_ROW = recordRow({
+export const RESTORE_MARKS_TABLE = 'queues.restores';
+export const MARK_ROW = recordRow({
   archive: NAME,
   phase: oneOf('preparing', 'filling', 'ended', 'cancelled'),
   cursor: u53,
   nextLink: orNull<JobKey>(tuple(NAME, u53)),
 });
 
+export function isHalfRestored({ phase }: RestoreMark): boolean {
+  return phase !== 'ended';
+}
+
 export class RestoreMarks {
   readonly table: Table<string, RestoreMark>;
   readonly #suspended: ReadonlySet<string>;
 
   constructor(tables: Tables, messages: MessageStore) {
-    this.table = tables.open('queues.restores', stringKey, { ...MARK_ROW, since: 11 });
-    this.table.observe((queue, _, mark) => messages.setSuspended(queue, mark !== undefined && mark.phase !== 'ended'));
+    this.table = tables.open(RESTORE_MARKS_TABLE, stringKey, { ...MARK_ROW, since: 11 });
+    this.table.observe((queue, _, mark) => messages.setSuspended(queue, mark !== undefined && isHalfRestored(mark)));
     this.#suspended = messages.suspendedQueues;
   }
 
