@@ -93,6 +93,11 @@ export class KeyEvictor {
     return this.#hasHadKeys ? state : undefined;
   }
 
+  /** Removes the name of the latest evicted key from the node's status. */
+  clearLatest(): void {
+    this.#latest = undefined;
+  }
+
   /** Hot path. Counts a read at this node's cache as a use of the key. */
   onRead(key: string): void {
     if (this.#orderByGroup.size > 0)

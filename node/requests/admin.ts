@@ -28,6 +28,9 @@ const LOG_ROWS_MAX = 500;
 /** Maximum wait for a leadership transfer. By then the Raft core has aborted it, and a retry can succeed. */
 const TRANSFER_WAIT_MS_MAX = 5000;
 
+/** The share of its request's timeout after which `prune_tokens` reports the Raft groups that have finished. */
+const PRUNE_TIME_SHARE = 0.9;
+
 /** Longest time that the node spends on consecutive admin requests before it rejects further ones as OVERLOADED. */
 const ADMIN_BURST_MS = 250;
 
@@ -81,6 +84,8 @@ export interface AdminHost extends ReplicaSource {
   handleCertificate(argument: AdminRequestArgument, done: AdminResponder): void;
   /** Returns a piece of a backup: state of a Raft group, or a chunk of a file. */
   handleBackup(argument: AdminRequestArgument, deadline_ms: number, done: AdminResponder): void;
+  /** Discards the fencing tokens of released locks. `done` gets the Raft groups in which this leader has finished. */
+  pruneTokens(deadline: number, done: (groups: string[]) => void): void;
   readonly compactor: Pick<Compactor, 'start' | 'state'>;
   wake(): void;
   readonly faults?: FaultInjection | undefined;
@@ -163,6 +168,8 @@ export class AdminHandler {
     else if (command === INVITED_COMMAND) host.handleInvitation(argument, respond);
     else if (command === 'certificate') host.handleCertificate(argument, respond);
     else if (command === 'backup') host.handleBackup(argument, deadline_ms, respond);
+    else if (command === 'prune_tokens')
+      host.pruneTokens(host.now() + deadline_ms * PRUNE_TIME_SHARE, (groups) => respond(null, groups));
     else if (command === 'compact' || command === 'compaction') {
       if (command === 'compact') host.compactor.start(flag.check(argument['purge'] ?? false));
       respond(null, host.compactor.state);

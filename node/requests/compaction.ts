@@ -38,6 +38,8 @@ export interface CompactorHost {
   purgeFiles(done: (problem: string | null) => void): void;
   /** Deletes the copies of rebuilt replicas. `done` receives the paths of the quarantined directories. */
   deleteLeftoverState(done: Callback<string[]>): void;
+  /** Clears the statistics that quote commands, or that name keys or locks. */
+  clearNamedStatistics(): void;
   event(event: NodeEvent, fields: Readonly<Record<string, unknown>>): void;
   /** Stops the node, which then repairs its corrupt data. */
   fatal(error: Error): void;
@@ -203,6 +205,7 @@ export class Compactor {
   }
 
   #finish(): void {
+    if (this.#isPurging) this.#host.clearNamedStatistics();
     if (this.#mustRepeat && this.#state !== null && this.#problems.length === 0) {
       this.#run(true, this.#state.before);
       return;

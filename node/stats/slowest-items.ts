@@ -37,6 +37,11 @@ export class SlowestItems<T> {
     return all.slice(0, SLOWEST_ITEMS_MAX).map(({ item }) => item);
   }
 
+  clear(): void {
+    this.#bucketsNewestFirst = [[]];
+    this.#threshold_ms = 0;
+  }
+
   #rotateBuckets(now: number): void {
     if (now < this.#bucketEndsAt) return;
     const elapsedBuckets = this.#bucketEndsAt === 0 ? 1 : Math.floor((now - this.#bucketEndsAt) / BUCKET_MS) + 1;

@@ -78,6 +78,13 @@ export class CacheHistory {
     this.latestEvictions = [...others, { key, state, reason, count: (replaced?.count ?? 0) + 1 }];
   }
 
+  /** Clears the statistics that name keys. */
+  clearKeys(): void {
+    this.invalidatedKeys.clear();
+    this.#recentChanges.clear();
+    this.latestEvictions = [];
+  }
+
   /** The latest state changes, at most one per key, newest first. */
   get recentChanges(): LineChange[] {
     return [...this.#recentChanges.values()].reverse();

@@ -41,6 +41,7 @@ import { Redirects } from '../../requests/redirects.js';
 import { requiredAccessOf } from '../../requests/required-permissions.js';
 import { SessionAddresses } from '../../requests/session-addresses.js';
 import { SubscriptionTable } from '../../requests/subscriptions.js';
+import { clearNamedStatistics, pruneTokens } from '../../requests/trace-eraser.js';
 import { WaitVerification } from '../../requests/wait-verification.js';
 import { CoherenceService } from '../../services/cache/coherence-service.js';
 import type { DataFileGuard } from '../../storage/data-file-guard.js';
@@ -405,6 +406,7 @@ export class Subsystems {
       handleCertificate: (argument, done) =>
         handleCertificateRequest(env.certificate, this.network.clients.all(), argument, done),
       handleBackup: (argument, deadline_ms, done) => backup.handle(argument, now() + deadline_ms, done),
+      pruneTokens: (deadline, done) => pruneTokens(this, deadline, done),
       compactor: new Compactor({
         scheduler: env.scheduler,
         store: this.#store,
@@ -418,6 +420,7 @@ export class Subsystems {
         chunkBytes: () => this.files.store.usedBytes,
         deleteLeftoverState: (done) => deleteLeftoverState(env.files, options.data, done),
         purgeFiles: (done) => this.files.reclaimer.reclaim(done),
+        clearNamedStatistics: () => clearNamedStatistics(this),
         event: this.handlers.event,
         fatal: (error) => this.isHalted || this.fatal(error),
       }),

@@ -21,6 +21,7 @@ import { ElectionCounts } from '../../stats/election-counts.js';
 import { ReplicaCounts } from '../../stats/replica-counts.js';
 import { RequestCounts } from '../../stats/request-counts.js';
 import { SlowestItems } from '../../stats/slowest-items.js';
+import type { FencePruner } from '../leader/fence-pruner.js';
 import type { SessionExpirer } from '../leader/session-expiry.js';
 import { Replica, type ReplicaHost } from '../replicas/replica.js';
 import type { SlowCommandRecord } from '../replicas/slow-command.js';
@@ -108,7 +109,7 @@ export class Groups {
   readonly commandCounts = new RequestCounts();
   readonly readCounts = new RequestCounts();
   readonly newReplicas = new NewReplicas();
-  readonly #slowestCommands = new SlowestItems<SlowCommandRecord>();
+  readonly slowestCommands = new SlowestItems<SlowCommandRecord>();
   readonly #host: GroupsHost;
   readonly #replicas = new Map<GroupId, Replica>();
   readonly #machines: StateMachines;
@@ -187,6 +188,10 @@ export class Groups {
     return this.#leaderTasks.sessionExpirer;
   }
 
+  fencePrunerOf(replica: Replica): FencePruner {
+    return this.#leaderTasks.fencePrunerOf(replica);
+  }
+
   replica(group: GroupId): Replica | undefined {
     return this.#replicas.get(group);
   }
@@ -231,7 +236,7 @@ export class Groups {
   /** Returns the slowest commands of the last hour in the groups that this node led, with the age of each response. */
   slowCommands(): (Omit<SlowCommandRecord, 'at'> & { readonly since_ms: number })[] {
     const now = this.#host.now();
-    return this.#slowestCommands.list(now).map(({ at, ...rest }) => ({ ...rest, since_ms: now - at }));
+    return this.slowestCommands.list(now).map(({ at, ...rest }) => ({ ...rest, since_ms: now - at }));
   }
 
   roleDuration_ms(group: GroupId): number {
@@ -444,7 +449,7 @@ export class Groups {
       nextHeartbeatRound: () => this.multiRaft.nextRound,
       self: options.self,
       roundTripTime: (member) => this.multiRaft.roundTripTo(member),
-      slowestCommands: this.#slowestCommands,
+      slowestCommands: this.slowestCommands,
       onApplied: (source, { ended }) => this.#leaderTasks.onApplied(source, ended),
     });
     this.#replicas.set(id, replica);

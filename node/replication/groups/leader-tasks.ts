@@ -71,6 +71,11 @@ export class LeaderTasks {
     this.#tasksByReplica.set(shard, { tasks: [revoker, sweeper, fencePruner, planner], notBefore: 0, wasLeader: true });
   }
 
+  fencePrunerOf(replica: Replica): FencePruner {
+    const { tasks } = this.#tasksByReplica.get(replica) as ReplicaTasks;
+    return tasks.find((task) => task instanceof FencePruner) as FencePruner;
+  }
+
   runNodeTasks(now: number): void {
     this.sessionExpirer.onIterationEnd();
     this.#isolationGuard.onIterationEnd(now);

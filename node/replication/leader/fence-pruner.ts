@@ -45,7 +45,7 @@ export class PrunePlanner {
 
   /** `groupIndex` is the index of the group's next entry. The plan exempts at most `added_max` tokens. */
   plan(fences: FencingTokens, groupIndex: number, view: HeldTokenView, added_max: number): PrunePlan {
-    const released = this.#findReleased(fences, view);
+    const released = this.findReleased(fences, view);
     const oldFloor = fences.floor(groupIndex);
     const held: Fence[] = [];
     for (const fence of view.held.from(oldFloor)) {
@@ -56,7 +56,12 @@ export class PrunePlanner {
     return { floor: Math.max(oldFloor, view.index + 1), held, released };
   }
 
-  #findReleased({ exemptTokens }: FencingTokens, { index, held }: HeldTokenView): Fence[] {
+  /** True if the next search for released tokens begins at the first exemption. */
+  get isAtStart(): boolean {
+    return this.#nextExaminedLock === '';
+  }
+
+  findReleased({ exemptTokens }: FencingTokens, { index, held }: HeldTokenView): Fence[] {
     const released: Fence[] = [];
     const rows = firstItems(exemptTokens.scan(this.#nextExaminedLock), EXAMINED_EXEMPTIONS_MAX);
     for (const [lock, token] of rows) {
@@ -105,9 +110,49 @@ export class FencePruner {
     const plan = this.#planner.plan(fences, applied + 1, view, this.#exemptionCapacity(view));
     const listed = Math.max(plan.held.length, plan.released.length);
     if (listed === 0 && fences.lowestToken >= plan.floor) return;
-    const proposals = splitPlan(plan).map((part) => toProposal(encodeTokenFloorEntry(part.floor, part), RULES_V9));
-    if (listed >= EXEMPTIONS_PER_ENTRY_MAX) this.#continueAfterIndex = raft.log.last + proposals.length;
-    for (const proposal of proposals) this.#replica.propose(proposal, null);
+    const entryCount = this.#propose(plan);
+    if (listed >= EXEMPTIONS_PER_ENTRY_MAX) this.#continueAfterIndex = raft.log.last + entryCount;
+  }
+
+  /**
+   * Discards every token that is not held at the first step, however few there are, because each names its lock. The
+   * caller must let the event loop run between steps, and take none while this replica or that of `c` is suspended.
+   */
+  *pruneAll(): Generator<void, void, void> {
+    const replica = this.#replica;
+    const viewLocks = () => this.#viewLocks() as HeldTokenView;
+    const { index } = viewLocks();
+    while (replica.machine.fences.lowestToken <= index) {
+      const { fences } = replica.machine;
+      const added_max = Math.min(ADDED_EXEMPTIONS_MAX, fences.locks_max - fences.exemptTokens.size);
+      yield* this.#commit(this.#planner.plan(fences, replica.applied + 1, viewLocks(), added_max));
+    }
+    // Any entry can be lost, so only a pass that finds nothing proves that the released exemptions are gone.
+    const planner = new PrunePlanner();
+    for (let isClean = false; !isClean;) {
+      isClean = true;
+      do {
+        const released = planner.findReleased(replica.machine.fences, viewLocks());
+        isClean &&= released.length === 0;
+        if (released.length > 0) yield* this.#commit({ floor: 0, held: [], released });
+        else yield;
+      } while (!planner.isAtStart);
+    }
+  }
+
+  *#commit(plan: PrunePlan): Generator<void, void, void> {
+    this.#propose(plan);
+    yield;
+    const { last } = this.#replica.raft.log;
+    while (this.#replica.applied < last) yield;
+  }
+
+  /** Returns the number of entries. */
+  #propose(plan: PrunePlan): number {
+    const parts = splitPlan(plan);
+    for (const part of parts)
+      this.#replica.propose(toProposal(encodeTokenFloorEntry(part.floor, part), RULES_V9), null);
+    return parts.length;
   }
 
   deadline(): number {

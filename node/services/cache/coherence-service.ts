@@ -62,6 +62,8 @@ import { holdOf, type LastWrites, type LineRow, NO_WRITERS, RECALL_LEVEL } from 
 const VERSIONS_SKIPPED_ON_LOSS = 2 ** 32;
 /** Maximum number of values that expire per log entry. The rest expire with the next entry. */
 const EXPIRED_KEYS_PER_ENTRY_MAX = 1000;
+/** Maximum number of cache lines that one `line.recall_absent` examines. */
+const SCANNED_LINES_PER_ENTRY_MAX = 2000;
 
 /** Cache line metrics since this process started, summed over all shards. */
 export class CacheLineCounts {
@@ -99,6 +101,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
       this.#freeReleasedLines(at, effects);
       return encodeResult([]);
     },
+    'line.recall_absent': ({ from }, _command, at, effects) => encodeResult(this.#recallAbsent(from, at, effects)),
     'line.recover': (argument, { session }, at, effects) => this.#recoverFromBackup(session, argument, at, effects),
     'line.save': (argument, { session }, at) => this.#saveRecords(session, argument, at),
     'line.reclaim': ({ session, as_backup }, _command, at, effects) =>
@@ -263,6 +266,21 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
           end: (at, effects) => this.#recallHold(key, session, at, effects),
         };
       }
+  }
+
+  /** Returns the key at which a later log entry must continue, or null. */
+  #recallAbsent(from: string, at: Position, effects: Effects): string | null {
+    let [lineCount, recallCount] = [0, 0];
+    for (const [key, line] of this.#lines.scan(from)) {
+      if (lineCount++ === SCANNED_LINES_PER_ENTRY_MAX) return key;
+      if (line.isOrphaned || (this.#keys.find(key)?.position ?? 0) > 0) continue;
+      for (const { session, recallLevel } of line.holds) {
+        if (recallLevel === RECALL_LEVEL.give) continue;
+        if (!hasBudget(at, recallCount++)) return key;
+        this.#recallHold(key, session, at, effects);
+      }
+    }
+    return null;
   }
 
   #recallHold(key: string, session: number, at: Position, effects: Effects): void {

@@ -46,6 +46,7 @@ export class WatchService implements GroupService<typeof WATCH_SERVICE> {
       this.#close([session, id]);
       return result(NULL_VALUE);
     },
+    'watch.trim': ({ from }, _command, at) => encodeResult(this.#targets.trimPrefixes(from, at)),
     'watch.changes': (argument, _query, { date }) =>
       encodeResult(readWatchPage(this.#arbiter.directory, argument, date)),
     'watch.list': (argument) => this.#list(argument),

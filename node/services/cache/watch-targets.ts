@@ -47,7 +47,7 @@ export class WatchTargets {
   readonly #targets: Table<TargetKey, Target>;
   /** (target ID, change number) -> [key, kind of change]. */
   readonly #changes: PagedIndex<readonly [number, number], readonly [string, ChangeKind]>;
-  /** The targets that have lost their last watch and still have changes, by ID. */
+  /** The changes that wait for their deletion, by the ID of a target that was trimmed or has lost its last watch. */
   readonly #discarded: Table<number, Target>;
   readonly #prefixCountByLength = new Map<number, number>();
   /** The keys of `#prefixCountByLength` in ascending order, so that all replicas visit the targets in one order. */
@@ -108,10 +108,31 @@ export class WatchTargets {
       return;
     }
     this.#targets.delete(targetKey);
-    if (target.lastChange > target.droppedChange) this.#discarded.put(target.id, target);
+    this.#discardChanges(target);
     // This ends the subscriptions of clients whose sessions have ended, so that they register again.
     const [, name] = targetKey;
     this.feed.report(name);
+  }
+
+  /**
+   * Drops the changes of the watched prefixes. Those of a watched key name only that key, as its watch does. Returns the
+   * prefix at which a later log entry must continue, or null.
+   */
+  trimPrefixes(from: string, at: Instant): string | null {
+    let steps = 0;
+    for (const [targetKey, target] of this.#targets.scan([1, from])) {
+      const [, prefix] = targetKey;
+      if (!hasBudget(at, steps++)) return prefix;
+      this.#discardChanges(target);
+      this.#targets.put(targetKey, { ...target, droppedChange: target.lastChange });
+    }
+    return null;
+  }
+
+  #discardChanges(target: Target): void {
+    // The deletion after an earlier trim may be unfinished.
+    const { droppedChange } = this.#discarded.get(target.id) ?? target;
+    if (target.lastChange > droppedChange) this.#discarded.put(target.id, { ...target, droppedChange });
   }
 
   recordChange(key: string, kind: ChangeKind): void {

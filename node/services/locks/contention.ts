@@ -30,6 +30,10 @@ export class ContentionTracker {
       .slice(0, REPORTED_LOCKS_MAX);
   }
 
+  clear(): void {
+    this.#waitsByLock.clear();
+  }
+
   #listTracked(): ContendedLock[] {
     return [...this.#waitsByLock].map(([lock, { waits, wait_ms }]) => ({ lock, waits, wait_ms }));
   }

@@ -59,6 +59,12 @@ export class LockCounts {
       if (!alreadyHeld) this.contention.recordWait(lock.name, time - requestedAt);
   }
 
+  /** Clears the statistics that name locks. */
+  clearNames(): void {
+    this.contention.clear();
+    this.recentDeadlocks.length = 0;
+  }
+
   recordHold({ grantedAt }: HoldRecord, time: number): void {
     this.holdTimes.record(time - grantedAt);
   }

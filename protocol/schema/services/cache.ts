@@ -356,6 +356,18 @@ export const CACHE_SERVICE = {
       text: () => 'release lines',
       summary: () => 'cache drops all its clean copies',
     }),
+    'line.recall_absent': command(111, {
+      isHousekeeping: true,
+      // The audit log records the `compact` request that follows.
+      audit: 'if forbidden',
+      since: 11,
+      needs: OPERATE_ACCESS,
+      argument: params(param('from', key, 'the key at which to start, or `""` for the first')),
+      result: orNull(key),
+      description:
+        'Recalls the cache lines of all keys without a value in a shard, because they can name deleted keys. `compact --purge` sends this command. Result: the `from` of the next command, or nil at the end.',
+      text: () => 'recall the copies of keys without a value',
+    }),
     'line.recover': command(82, {
       isHousekeeping: true,
       since: 2,

@@ -9,7 +9,13 @@ import { clamped, identifier, opaqueBytes } from '../primitives/bounds.js';
 import { limitedGauge } from '../primitives/metric.js';
 import { nil } from '../primitives/nil.js';
 import { param, params } from '../primitives/params.js';
-import { type AccessRequirement, NO_PERMISSION, READ_ALL_ACCESS, readAccess } from '../primitives/permissions.js';
+import {
+  type AccessRequirement,
+  NO_PERMISSION,
+  OPERATE_ACCESS,
+  READ_ALL_ACCESS,
+  readAccess,
+} from '../primitives/permissions.js';
 import { CACHE_SERVICE } from './cache.js';
 import { command, limit, read, scaledLimit } from './service.js';
 
@@ -85,6 +91,18 @@ export const WATCH_SERVICE = {
       result: nil,
       description: 'Ends a watch of the session, if it exists. Result: nil.',
       text: ({ id }) => `close watch ${id}`,
+    }),
+    'watch.trim': command(110, {
+      isHousekeeping: true,
+      // The audit log records the `compact` request that follows.
+      audit: 'if forbidden',
+      since: 11,
+      needs: OPERATE_ACCESS,
+      argument: params(param('from', name, 'the watched prefix at which to start, or `""` for the first')),
+      result: orNull(name),
+      description:
+        'Drops the recent changes of the watched prefixes in a shard, because they can name deleted keys. A watcher that has not read them lists the keys again. `compact --purge` sends this command. Result: the `from` of the next command, or nil at the end.',
+      text: () => 'drop the recent changes of watched prefixes',
     }),
     'watch.changes': read(236, {
       since: 4,

@@ -49,6 +49,7 @@ describe('fault injection', () => {
       handleCertificate: () => {},
       reportQuorum: () => ({ contacts: [], views: [] }),
       handleBackup: () => {},
+      pruneTokens: () => {},
       compareReplicas: () => {},
       skip: () => {},
       reportException: (_, error) => {

@@ -7,6 +7,7 @@ import { DEFAULT_PLACE, markRemedy } from '../../../syntax/advice.js';
 import { compareNames, formatList } from '../../../syntax/names.js';
 import { defineCommand } from '../define-command.js';
 import { isNodeUnreachable } from '../files/file-repair.js';
+import { dropTraces } from './drop-traces.js';
 
 const POLL_INTERVAL_MS = 100;
 
@@ -48,9 +49,10 @@ export const COMPACT_COMMANDS = {
       if (named !== undefined) requireNode(named, members);
       const nodes = named === undefined ? members.map(({ id }) => id).sort(compareNames) : [named];
       if (flags.purge) await Promise.all(members.map(({ id }) => releaseDeletedKeys(id, call)));
+      const traceProblem = flags.purge ? await dropTraces(call) : null;
       const result = await compactInTurn(nodes, flags.purge === true, call).finally(() => call.updateMeter(''));
       const failed = result.filter(({ error }) => error !== null).map((row) => row.node);
-      if (failed.length === 0) return { result };
+      if (failed.length === 0) return { result, ...(traceProblem !== null && { unwell: true, notes: [traceProblem] }) };
       const note = `the erasure is incomplete: deleted data can remain on ${formatList(failed)} until this command succeeds`;
       return { result, unwell: true, ...(flags.purge && { notes: [note] }) };
     },
