@@ -5,7 +5,7 @@
 
 import { ConcordError, type ErrorCode, type ErrorDetails } from '../../../errors.js';
 import type { TimerHeap } from '../../../platform/timer-heap.js';
-import { traitsOf } from '../../../schema/operations.js';
+import { OPERATIONS, traitsOf } from '../../../schema/operations.js';
 import { COORDINATION_GROUP } from '../../../schema/routing.js';
 import { hashedPart } from '../../../schema/shards.js';
 import type { BudgetVisitor } from '../../../util/budget-visitor.js';
@@ -34,6 +34,7 @@ import {
 import type { Session } from '../session.js';
 import type { CallResponse } from '../types.js';
 import { type BatchingLane, CommandBatcher } from './command-batcher.js';
+import { IdleConfirmation } from './idle-confirmation.js';
 import type { IterationEnd } from './iteration-end.js';
 import { CommandPipeline } from './pipeline.js';
 import { QUEUED_BYTES_MAX, QUEUED_CALLS_MAX } from './send-queue.js';
@@ -45,6 +46,7 @@ import type { Wait } from './wait-verifier.js';
 const PENDING_COMMANDS_MAX = 16_384;
 /** A call with more than this time left, which is the default timeout, counts as waiting. */
 const LONG_WAIT_MS = 5000;
+const LANE_CONFIRM = OPERATIONS['lane.confirm'].number;
 
 /** A lane lives as long as the client. Its sequence numbers restart with each session. */
 export class Lane implements BatchingLane {
@@ -55,6 +57,7 @@ export class Lane implements BatchingLane {
   readonly #pipeline: CommandPipeline;
   readonly #unconfirmed: UnconfirmedOutcomes;
   readonly #unsequenced: UnsequencedCommands;
+  readonly #idleConfirmation: IdleConfirmation;
   /** The Raft group has received confirmation of the responses to all sequence numbers up to this one. */
   #confirmedUpTo = 0;
   readonly #batcher: CommandBatcher;
@@ -77,6 +80,12 @@ export class Lane implements BatchingLane {
       submit: (spec, onDone) => this.submitInternal(spec, Number.POSITIVE_INFINITY, onDone),
       confirmationOf: (sequence) =>
         sequence <= this.#confirmedUpTo ? 'yes' : this.#pipeline.window.isEmpty ? 'no' : 'soon',
+    });
+    this.#idleConfirmation = new IdleConfirmation(this.#timers, {
+      hasConfirmed: (sequence) => sequence <= Math.max(this.#confirmedUpTo, this.#unsequenced.confirmedUpTo),
+      isBusy: () => !this.#pipeline.window.isEmpty,
+      // A numbered confirmation would leave a cached response of its own.
+      confirm: () => this.#unsequenced.send(buildConfirmation([])),
     });
   }
 
@@ -226,6 +235,7 @@ export class Lane implements BatchingLane {
     this.#pipeline.reset();
     this.#unconfirmed.clear();
     this.#unsequenced.clear();
+    this.#idleConfirmation.clear();
     this.#withheldDeliveries.clear();
     this.#confirmedUpTo = 0;
     for (const call of calls) {
@@ -445,7 +455,11 @@ export class Lane implements BatchingLane {
       this.#onFailure(call, value, link);
       return;
     }
-    if (reply.kind === 'reply') this.#recordReplySize(call, reply);
+    const now_ms = this.#timers.now();
+    if (reply.kind === 'reply') {
+      this.#recordReplySize(call, reply);
+      if (call.operation !== LANE_CONFIRM) this.#idleConfirmation.onReply(call.sequence, now_ms);
+    }
     this.#pipeline.recordSuccess(call, link, term);
     // Recording the success may have revealed a new leader and resent all calls, including this one. Abandon that
     // attempt, because a late rejection of it would free a sequence number that is already used. The extra attempt does
@@ -458,7 +472,7 @@ export class Lane implements BatchingLane {
       this.#pipeline.scheduleRepeat(call);
       return;
     }
-    const response = { value, node, group: this.group, term, index, ms: this.#timers.now() - call.started_ms };
+    const response = { value, node, group: this.group, term, index, ms: now_ms - call.started_ms };
     if (hasMessages) {
       this.#onMessagesReserved(call, response);
       return;

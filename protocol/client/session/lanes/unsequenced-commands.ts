@@ -23,6 +23,8 @@ interface UnsequencedCommand extends LinkRequest {
 }
 
 export class UnsequencedCommands {
+  /** The sequence number up to which these commands confirm the lane's responses. */
+  confirmedUpTo = 0;
   readonly #group: string;
   readonly #links: LinkPool;
   readonly #timers: TimerHeap;
@@ -47,6 +49,7 @@ export class UnsequencedCommands {
       onLost: () => this.#resendLater(command),
     };
     this.#uncommitted.add(command);
+    this.confirmedUpTo = this.#pipeline.window.confirmedUpTo;
     this.#transmit(command);
   }
 
@@ -61,6 +64,7 @@ export class UnsequencedCommands {
   clear(): void {
     for (const { link, correlation } of this.#uncommitted) link?.forget(correlation);
     this.#uncommitted.clear();
+    this.confirmedUpTo = 0;
     this.#timers.clear(this.#resendTimer);
   }
 
