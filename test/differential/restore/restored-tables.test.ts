@@ -33,7 +33,8 @@ const RESTORED: Readonly<Record<string, string>> = {
 };
 
 const LEFT_OUT: Readonly<Record<string, string>> = {
-  'the manual lists it': `queues.events queues.kept.floor queues.events.unreported queues.recent queues.forgotten
+  'the manual lists it': `queues.events queues.kept.floor queues.kept.numbers queues.events.unreported
+    queues.recent queues.forgotten
     queues.returned queues.rates.windows queues.windows queues.partitions.throttles queues.partitions.throttles.timers
     cache.bindings`,
   'it belongs to sessions or deliveries, which have ended': `lanes outcomes marks lanes.ended queues.waiters

@@ -16,7 +16,7 @@ import { ChangeFeed } from '../../../engine/change-feed.js';
 import type { Encoded } from '../../../engine/encoded.js';
 import { hasBudget } from '../../../engine/entry-budget.js';
 import { fillPage } from '../../../engine/paging.js';
-import { RULES_V4, RULES_V5, RULES_V10 } from '../../../engine/rules.js';
+import { RULES_V4, RULES_V5, RULES_V10, RULES_V11, rowsVersionOf, StateMachineRules } from '../../../engine/rules.js';
 import {
   type Command,
   type Effects,
@@ -42,6 +42,7 @@ import {
 } from '../../../engine/tables/table.js';
 import { numberKey, stringKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
+import { counterIndexOf } from '../../messages/message-ids.js';
 import type { JobFeature } from '../core/job-feature.js';
 import type { JobIdentity } from '../core/job-identities.js';
 import { type JobTimeline, JobTimes } from '../core/job-times.js';
@@ -108,6 +109,9 @@ export class JobEvents implements JobFeature {
   readonly #retentionByQueue: Table<string, EventRetention>;
   /** The highest event number of the queues whose retention rows were evicted. Empty if there are none. */
   readonly #eventNumberFloor: Table<number, number>;
+  /** The highest event number of the queues whose unused retention rows were deleted, by `counterIndexOf` their names. */
+  readonly #lastNumberByCounter: Table<number, number>;
+  readonly #rules: StateMachineRules;
   readonly #log: JobEventLog;
   readonly #times: JobTimes;
   readonly #largeBodies: LargeBodies;
@@ -135,16 +139,21 @@ export class JobEvents implements JobFeature {
       else this.#queuesByEventBytes.invalidate(queue);
     });
     this.#eventNumberFloor = tables.open('queues.kept.floor', numberKey, { ...numberRow, since: 6 });
+    this.#lastNumberByCounter = tables.open('queues.kept.numbers', numberKey, {
+      ...numberRow,
+      since: rowsVersionOf(RULES_V11),
+    });
+    this.#rules = new StateMachineRules(tables);
     this.#log = new JobEventLog(tables);
     this.#times = new JobTimes(
       tables,
       limits,
-      // When `keep_ms` returns to 0, the queue keeps its retention row until that is evicted.
-      (queue) => this.#eventNumberFloor.size > 0 || this.#retentionByQueue.get(queue) !== undefined,
+      // When `keep_ms` returns to 0, the queue keeps its retention row until that is evicted or deleted.
+      (queue) => this.#eventNumberFloor.size > 0 || this.eventRangeOf(queue) !== NO_EVENTS,
     );
     this.#largeBodies = new LargeBodies(tables, limits.completed_bodies_bytes_max);
     this.#listeners = new EventListeners(tables, {
-      lastEventNumber: (queue) => this.#retentionByQueue.get(queue)?.lastEventNumber ?? 0,
+      lastEventNumber: (queue) => this.eventRangeOf(queue).lastEventNumber,
       readPage: (queue, after, limit, at) => this.#readPage(queue, after, limit, LEGACY_EVENTS, at),
     });
     this.#limits = limits;
@@ -192,14 +201,14 @@ export class JobEvents implements JobFeature {
     if (keep_ms === 0) this.changes.report(queue);
     const previous = this.#retentionByQueue.get(queue);
     if (previous === undefined && keep_ms === 0) return;
-    const { firstEventNumber, lastEventNumber } = previous ?? this.#allocateEventRange();
+    const { firstEventNumber, lastEventNumber } = previous ?? this.#allocateEventRange(queue);
     this.#retentionByQueue.put(queue, { keep_ms, firstEventNumber, lastEventNumber });
     const oldest = this.#log.oldestTimestamp(queue);
     this.#updateExpiry(queue, expiryOf(oldest, previous?.keep_ms ?? 0), expiryOf(oldest, keep_ms));
   }
 
   /** At the limit, evicts the row of a queue that no longer retains events. Its event numbers are never used again. */
-  #allocateEventRange(): EventRange {
+  #allocateEventRange(queue: string): EventRange {
     let floor = this.#eventNumberFloor.get(FLOOR_KEY) ?? 0;
     const [former] = this.#formerQueues.first() ?? [];
     if (former !== undefined && this.#retentionByQueue.size >= this.#limits.queues_max) {
@@ -207,7 +216,22 @@ export class JobEvents implements JobFeature {
       this.#eventNumberFloor.put(FLOOR_KEY, floor);
       this.#retentionByQueue.delete(former);
     }
-    return { firstEventNumber: floor + 1, lastEventNumber: floor };
+    return emptyRangeAfter(Math.max(floor, this.eventRangeOf(queue).lastEventNumber));
+  }
+
+  get #hasDeletableRows(): boolean {
+    return this.#formerQueues.size > 0 && this.#rules.version >= RULES_V11;
+  }
+
+  /** An unused row would keep the name of a deleted queue. A listener's cursor needs only its last event number. */
+  #deleteUnusedRows(at: Instant): void {
+    for (let steps = 0; this.#hasDeletableRows && hasBudget(at, steps); steps++) {
+      const [queue] = this.#formerQueues.first() as [string, unknown];
+      const counter = counterIndexOf(queue);
+      const { lastEventNumber } = this.eventRangeOf(queue);
+      this.#lastNumberByCounter.put(counter, Math.max(lastEventNumber, this.#lastNumberByCounter.get(counter) ?? 0));
+      this.#retentionByQueue.delete(queue);
+    }
   }
 
   /** Records a job event if the queue retains events. Copies `value`. Pass `identity` if the job's rows are gone. */
@@ -300,7 +324,10 @@ export class JobEvents implements JobFeature {
   }
 
   eventRangeOf(queue: string): EventRange {
-    return this.#retentionByQueue.get(queue) ?? NO_EVENTS;
+    const row = this.#retentionByQueue.get(queue);
+    if (row !== undefined || this.#lastNumberByCounter.size === 0) return row ?? NO_EVENTS;
+    const last = this.#lastNumberByCounter.get(counterIndexOf(queue));
+    return last === undefined ? NO_EVENTS : emptyRangeAfter(last);
   }
 
   /** Returns the event with this number, unless it has been removed or the queue no longer retains events. */
@@ -438,6 +465,7 @@ export class JobEvents implements JobFeature {
       this.#removeOldest(queue);
     }
     this.#listeners.respondToExpired(at, effects);
+    this.#deleteUnusedRows(at);
   }
 
   findListener(session: number, lane: number): JobEventListener | undefined {
@@ -495,7 +523,7 @@ export class JobEvents implements JobFeature {
   }
 
   deadline(): number {
-    return this.#isOverLimit() ? 0 : this.#listeners.deadline();
+    return this.#isOverLimit() || this.#hasDeletableRows ? 0 : this.#listeners.deadline();
   }
 
   dateDeadline(): number {
@@ -592,6 +620,10 @@ export function isLegacyEvent(event: JobEventKind) {
 
 function isOneOf<K>(kinds: readonly K[], event: unknown): event is K {
   return (kinds as readonly unknown[]).includes(event);
+}
+
+function emptyRangeAfter(lastEventNumber: number): EventRange {
+  return { firstEventNumber: lastEventNumber + 1, lastEventNumber };
 }
 
 function isUnused({ keep_ms, firstEventNumber, lastEventNumber }: EventRetention): boolean {
