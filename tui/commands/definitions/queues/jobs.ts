@@ -26,6 +26,7 @@ import {
   listJobs,
   QUEUE_ARGUMENT,
 } from './job-selection.js';
+import { describeParentCopy } from './parent-copy.js';
 
 export type JobRow = ReturnType<typeof toJobRow>;
 
@@ -90,7 +91,7 @@ export const JOB_COMMANDS = {
       '{queue, id, state, body, priority, group, deliveries, failures, until, reason, stack, failed, progress, result, resultError, created, started, finished, attributes, name, key, running}',
     help: 'show, retry, promote, reschedule or cancel one job',
     details:
-      'Fails with NOT_FOUND if the job is unknown. An action returns only {queue, id, state}, with the new state, or the state that a cancelled job had. With --flow, it returns {queue, id, count}, with the number of jobs that it changed. Progress needs `queue <queue> set keep=1h`. Results and completed jobs need that setting, `keep-completed` or `keep-completed-for`.\n`name`, `key`: the name and key that the producer gave the job.\n`group`: the message group of the job.\n`until`: milliseconds until a delayed job is ready, or until the visibility timeout of a job in flight expires. A worker keeps a job for as long as its session lives, up to its time limit or else 12 hours.\n`running`: milliseconds since the handler of a job in flight started; null while the job is only prefetched.\n`reason`, `stack`, `failed`: the message, stack trace and time of the last error.\n`created`, `started`, `finished`: when the job was produced, was last delivered, and completed or became dead, as ISO 8601 times.\n`resultError`: why the result could not be stored.\n`attributes`: further data that only some jobs have, such as `headers`, `unique` (the unique key), `blockedBy` (the earlier job with that key), `parent` and `children` (in a flow), and the retry options of the job.',
+      'Fails with NOT_FOUND if the job is unknown. An action returns only {queue, id, state}, with the new state, or the state that a cancelled job had. With --flow, it returns {queue, id, count}, with the number of jobs that it changed. If the parent of a cancelled job still holds its result, a note names that parent. Progress needs `queue <queue> set keep=1h`. Results and completed jobs need that setting, `keep-completed` or `keep-completed-for`.\n`name`, `key`: the name and key that the producer gave the job.\n`group`: the message group of the job.\n`until`: milliseconds until a delayed job is ready, or until the visibility timeout of a job in flight expires. A worker keeps a job for as long as its session lives, up to its time limit or else 12 hours.\n`running`: milliseconds since the handler of a job in flight started; null while the job is only prefetched.\n`reason`, `stack`, `failed`: the message, stack trace and time of the last error.\n`created`, `started`, `finished`: when the job was produced, was last delivered, and completed or became dead, as ISO 8601 times.\n`resultError`: why the result could not be stored.\n`attributes`: further data that only some jobs have, such as `headers`, `unique` (the unique key), `blockedBy` (the earlier job with that key), `parent` and `children` (in a flow), and the retry options of the job.',
     examples: [
       'job jobs 17',
       'job jobs --key order-7',
@@ -118,8 +119,11 @@ export const JOB_COMMANDS = {
           advice`only \`reschedule\` takes a delay, and needs one: ${suggest('job jobs 17 reschedule 10m')}`,
         );
       const id = await findJobId(queue, givenId, flags, call);
+      const handle = await openQueue(queue, call);
+      const removesOne = (action === 'cancel' || action === 'remove') && !flags.flow;
+      // Only the job names its parent, so it must be read before its removal.
+      const removed = removesOne ? await handle.readJob(id, call.callOptions(call.node), []) : undefined;
       const { entry, toOutcome } = await runWithReceipt<JobResult>(call, async (options) => {
-        const handle = await openQueue(queue, call);
         if (flags.flow)
           return { queue, id, count: await handle[action === 'retry' ? 'retryFlow' : 'cancelFlow'](id, options) };
         const changeOptions = { ...options, ...(flags.completed && { completed: true }) };
@@ -138,7 +142,8 @@ export const JOB_COMMANDS = {
         const message = `queue ${queue} has no job ${id}; completed jobs are retained only with the queue setting keep-completed or keep`;
         throw new ConcordError('NOT_FOUND', message, { details: { queue, id } });
       });
-      return toOutcome(entry);
+      const note = removed && (await describeParentCopy(queue, removed, call));
+      return { ...toOutcome(entry), ...(note && { notes: [note] }) };
     },
     screenResult: (job) =>
       'body' in job ? { text: `job ${job.id} of queue ${job.queue}\n${formatJob(job, ['queue', 'id'])}` } : job,
