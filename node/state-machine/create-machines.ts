@@ -95,6 +95,7 @@ export function createCoordinationMachine(
   const cluster = new ClusterMap(tables, limits.members);
   const files = new FileService(tables, () => cluster.members(), limits.files, onVersionDeleted, cluster);
   const users = new UserService(tables, sessions, limits.users, onUserChange);
+  files.isPermitted = (session, requirement) => users.isPermitted(session, requirement);
   const elections = new ElectionService(locks, clientOf);
   const holders = new HolderService(locks.queries, sessions);
   const services = [sessions, locks, holders, elections, semaphores, cluster, files, users, new LastBackup(tables)];

@@ -7,6 +7,12 @@ import { findPathProblem } from '../../../protocol/schema/file-path.js';
 import type { RecentFile } from '../../../protocol/schema/node-state.js';
 import type { FieldsOf } from '../../../protocol/schema/operations.js';
 import {
+  type AccessRequirement,
+  formatRequirement,
+  readAccess,
+  writeAccess,
+} from '../../../protocol/schema/primitives/permissions.js';
+import {
   fileQuorumOf,
   isFileQuorum,
   NO_ZONES,
@@ -21,7 +27,7 @@ import {
 } from '../../../protocol/schema/services/files.js';
 import { hasBudget } from '../../engine/entry-budget.js';
 import { FALSE_VALUE, TRUE_VALUE } from '../../engine/fast-codec.js';
-import { RULES_V9, RULES_V10, StateMachineRules } from '../../engine/rules.js';
+import { RULES_V9, RULES_V10, RULES_V11, StateMachineRules } from '../../engine/rules.js';
 import {
   encodeResult,
   type GroupResourceUsage,
@@ -48,6 +54,7 @@ import type { ClusterMember } from '../cluster/members.js';
 import { CopyCensus } from './copy-census.js';
 import { FileDates } from './file-dates.js';
 import { createFileReads } from './file-reads.js';
+import { type MovedVersion, MovedVersions } from './moved-versions.js';
 import {
   CONTENTS_REPORT_ROW,
   type ContentsReport,
@@ -94,6 +101,7 @@ const RECENT_FILES_MAX = 8;
 const SCANNED_CHANGES_MAX = 64;
 
 const CHUNK_BYTES = FILE_SERVICE.limits.chunk_bytes_max.value;
+const MOVED_VERSIONS_MAX = FILE_SERVICE.limits.moved_versions_max.value;
 const LAST_CHANGE_KEY = 'last';
 const PURGED_AT_KEY = 'purged';
 const ERASED_AT_KEY = 'erased';
@@ -120,6 +128,8 @@ export interface CopyQuorum {
 
 export class FileService implements GroupService<typeof FILE_SERVICE> {
   readonly declaration = FILE_SERVICE;
+  /** Checks the access that follows from the state. Nodes check only the access that a command's argument shows. */
+  isPermitted: (session: number, requirement: AccessRequirement) => boolean = () => true;
   readonly #fileByPath: Table<string, FileVersionsRow>;
   /** The row `last` is the number of the last change to any file. The other rows are times. */
   readonly #changeCounter: Table<string, number>;
@@ -128,6 +138,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
   /** Version number -> content type and metadata, for the versions that have any. */
   readonly #descriptionByVersion: Table<number, string>;
   readonly #dates: FileDates;
+  readonly #moved: MovedVersions;
   // `#pathByVersion`, the queues and the totals are derived from the rows.
   readonly #pathByVersion: SortedIndex<number, string> = createIndex(compareNumbers);
   /** The deleted files. */
@@ -146,7 +157,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     'file.put': (put, _command, at) => this.#put(put, at, this.descriptionOf(expectedVersion(put.condition) ?? 0)),
     'file.describe': ({ put, description }, _command, at) =>
       this.#put(PUT_PARAMS.toFields(put), at, encodeDescription(description)),
-    'file.remove': (argument, _command, at) => this.#remove(argument, at),
+    'file.remove': (argument, { session }, at) => this.#remove(argument, session, at),
     'file.move': (argument, _command, at) => this.#move(argument, at),
     'file.revert': (argument, _command, at) => this.#revert(argument, at),
     'file.holds': (argument) => this.#recordContentsReport(argument),
@@ -193,6 +204,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     this.#descriptionBytes = totalOf(this.#descriptionByVersion, ({ length }) => length);
     this.#rules = new StateMachineRules(tables);
     this.#dates = new FileDates(tables);
+    this.#moved = new MovedVersions(this.#fileByPath);
     this.#members = members;
     this.#limits = limits;
     this.#onVersionDeleted = onVersionDeleted;
@@ -340,25 +352,53 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
       root: hashToString(root),
       sha256: isMultiChunk && sha256 !== null ? hashToString(sha256) : '',
       hashState: isMultiChunk && hash_state !== null ? hashToString(hash_state) : '',
+      fileId: this.newest(path)?.fileId ?? (this.#fileAt(path) === undefined ? 0 : newFileId(number, at)),
+      isLeftBehind: false,
     });
   }
 
-  #remove({ path, condition, purge }: FieldsOf<'file.remove'>, at: Position): OutcomeOf<'file.remove'> {
-    if (purge) return this.#erase(path, condition, at);
+  #remove(
+    { path, condition, purge }: FieldsOf<'file.remove'>,
+    session: number,
+    at: Position,
+  ): OutcomeOf<'file.remove'> {
+    if (purge) return this.#erase(path, condition, session, at);
     const row = this.#findExisting(path);
     if (row === undefined) return rejectMissingFile(path);
     return this.#checkCondition(path, condition) ?? versionResult(this.#markDeleted(path, row, at));
   }
 
   /** Starts an erasure even if the path has no versions, because those that have expired can still be on the disks. */
-  #erase(path: string, condition: VersionCondition, at: Position): OutcomeOf<'file.remove'> {
+  #erase(path: string, condition: VersionCondition, session: number, at: Position): OutcomeOf<'file.remove'> {
     const row = this.#fileAt(path);
     const conflict = this.#checkCondition(path, condition);
     if (conflict !== undefined) return row === undefined ? rejectMissingFile(path) : conflict;
+    const forbidden = row && this.#checkFormerPaths(path, row, session);
+    if (forbidden !== undefined) return forbidden;
     this.#changeCounter.put(ERASED_AT_KEY, at.time);
     if (row === undefined) return versionResult(0);
     this.#deleteFile(path, row);
+    this.#deleteMovedVersions(this.#moved.ofRow(row));
     return versionResult(this.#nextChangeNumber());
+  }
+
+  #checkFormerPaths(path: string, row: FileVersionsRow, session: number): Rejection | undefined {
+    const formerPaths = new Set(this.#moved.ofRow(row).map((version) => version.path));
+    const denied = [...formerPaths].find((former) => !this.isPermitted(session, writeAccess('file', former)));
+    if (denied === undefined) return undefined;
+    // A path can identify a customer, so only a user who can read it learns it.
+    const shown = this.isPermitted(session, readAccess('file', denied)) ? denied : undefined;
+    return rejection(
+      'FORBIDDEN',
+      `cannot purge ${path}: it was moved, and the user cannot write ${shown ?? 'its former path'}, where earlier versions remain. Nothing was deleted: purge the file as a user who can write both paths`,
+      shown === undefined ? { path } : { path, needs: formatRequirement(writeAccess('file', shown)) },
+    );
+  }
+
+  /** The versions of other files at the same paths stay. */
+  #deleteMovedVersions(moved: readonly MovedVersion[]): void {
+    for (const [path, items] of Map.groupBy(moved, (version) => version.path))
+      this.#deleteVersionsAt(path, (version) => items.some(({ number }) => number === version.number));
   }
 
   #move({ from, to, condition, expire_ms }: FieldsOf<'file.move'>, at: Position): OutcomeOf<'file.move'> {
@@ -374,20 +414,28 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
       return rejectInvalid(
         `\`expire_ms\` is required, because ${from} expires and ${to} has permanent versions, so nothing was moved: pass a lifetime, or for no expiry Infinity (in a command, \`never\`)`,
       );
-    this.#markDeleted(from, row, at);
-    const outcome = this.#addVersion(to, expiryOf(expire_ms, at) ?? row.expiresAt, this.#copyVersion(newest, to, at));
-    if (at.rulesVersion >= RULES_V10) this.#deleteNewestVersion(from);
+    const fileId = newest.fileId || newFileId(newest.number, at);
+    const versions = row.versions.map((version) =>
+      fileId > 0 && version.fileId === newest.fileId ? { ...version, fileId, isLeftBehind: true } : version,
+    );
+    this.#markDeleted(from, { ...row, versions }, at);
+    const moved = { ...this.#copyVersion(newest, to, at), fileId };
+    const outcome = this.#addVersion(to, expiryOf(expire_ms, at) ?? row.expiresAt, moved);
+    // The moved version must not stay readable at its old path.
+    if (at.rulesVersion >= RULES_V10) this.#deleteVersionsAt(from, ({ number }) => number === newest.number);
+    // The limit bounds the work of a purge.
+    this.#deleteMovedVersions(this.#moved.ofFile(fileId).slice(0, -MOVED_VERSIONS_MAX));
     return outcome;
   }
 
-  /** A moved version must not stay at its old path, where a purge of the new path would not reach it. */
-  #deleteNewestVersion(path: string): void {
+  /** `isDeleted` must not select the newest version of an existing file. */
+  #deleteVersionsAt(path: string, isDeleted: (version: VersionRow) => boolean): void {
     const row = this.#fileByPath.get(path) as FileVersionsRow;
-    const [newest, earlier] = [row.versions.slice(0, 1), row.versions.slice(1)];
-    this.#dates.onPathDeleted(path, newest);
-    if (earlier.length === 0) this.#fileByPath.delete(path);
-    else this.#fileByPath.put(path, { ...row, versions: earlier });
-    this.#deleteVersions(newest);
+    const [deleted, kept] = [row.versions.filter(isDeleted), row.versions.filter((version) => !isDeleted(version))];
+    this.#dates.onPathDeleted(path, deleted);
+    if (kept.length === 0) this.#fileByPath.delete(path);
+    else this.#fileByPath.put(path, { ...row, versions: kept });
+    this.#deleteVersions(deleted);
   }
 
   #revert({ path, version: number }: FieldsOf<'file.revert'>, at: Position): OutcomeOf<'file.revert'> {
@@ -404,7 +452,11 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
         `no node has the contents of version ${number} of ${path}, so the file is unchanged: revert to another version`,
       );
     const rejected = this.#checkFileRoom(path, at) ?? this.#checkCopyRoom(path, target, at);
-    return rejected ?? this.#addVersion(path, row.expiresAt, this.#copyVersion(target, path, at));
+    if (rejected !== undefined) return rejected;
+    const copy = this.#copyVersion(target, path, at);
+    // The file of a version that was left behind continues at another path, so its copy here is another file.
+    const fileId = this.newest(path)?.fileId ?? (target.isLeftBehind ? copy.number : target.fileId);
+    return this.#addVersion(path, row.expiresAt, { ...copy, fileId, isLeftBehind: false });
   }
 
   #recordContentsReport({ node, up_to: upToVersion, missing }: FieldsOf<'file.holds'>): OutcomeOf<'file.holds'> {
@@ -586,6 +638,8 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
       const [[due, path], file] = next;
       if (!isDue(due, file) || !hasBudget(at, i)) return i;
       this.#deleteFile(path, file);
+      // A user who can write only this path could otherwise use a short expiry to delete versions at other paths.
+      if (queue === this.#purgeQueue) this.#deleteMovedVersions(this.#moved.ofRow(file));
       at.work?.spend(file.versions.length);
     }
     return PURGES_PER_ENTRY_MAX;
@@ -619,6 +673,11 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
 function countChunks(size: number): number {
   const chunks = Math.ceil(size / CHUNK_BYTES);
   return chunks > 1 ? chunks + 1 : chunks;
+}
+
+/** Returns the `fileId` of a file that has, or gets, the version `number`. */
+function newFileId(number: number, { rulesVersion }: Position): number {
+  return rulesVersion >= RULES_V11 ? number : 0;
 }
 
 /** Returns the `expiresAt` of a row, or null if the command leaves it unchanged. */

@@ -1,6 +1,16 @@
 /** The rows of the file service. Hashes are Latin-1 strings, because Buffers would take three times the memory. */
 import { decode, encode } from '../../../protocol/encoding/codec.js';
-import { bytes, either, type FieldValue, list, orNull, text, tuple, u53 } from '../../../protocol/encoding/fields.js';
+import {
+  bytes,
+  either,
+  type FieldValue,
+  flag,
+  list,
+  orNull,
+  text,
+  tuple,
+  u53,
+} from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { FILE_DESCRIPTION, FILE_SERVICE, HASH_FIELD } from '../../../protocol/schema/services/files.js';
 import type { RowCodec } from '../../engine/tables/stored-table.js';
@@ -21,6 +31,13 @@ export interface VersionRow {
   readonly sha256: string;
   /** The saved SHA-256 state from which an append resumes hashing, or '' if the client did not send it. */
   readonly hashState: string;
+  /**
+   * Tells apart the files that have had one path, and follows a file through its moves. It is 0 as long as a file needs
+   * neither, and always before `RULES_V11`. Otherwise it is a change number, which no other file has as its ID.
+   */
+  readonly fileId: number;
+  /** True if the file has moved to another path, and this earlier version has stayed. */
+  readonly isLeftBehind: boolean;
 }
 
 /** A file, or a deleted file that can still be restored. */
@@ -64,8 +81,12 @@ const RELEASED_VERSION_FIELDS = [
   orNull(bytes(LIMITS.body_bytes_max)),
 ] as const;
 // `modifiedAt` and `expiresAt` are appended only under `RULES_V9`, whose row keeps earlier releases from opening the state.
+// The same holds for `fileId` and `isLeftBehind` under `RULES_V11`.
 const VERSIONS_FIELD = list(
-  either(tuple(...RELEASED_VERSION_FIELDS, u53), tuple(...RELEASED_VERSION_FIELDS)),
+  either(
+    tuple(...RELEASED_VERSION_FIELDS, u53),
+    either(tuple(...RELEASED_VERSION_FIELDS, u53, u53, flag), tuple(...RELEASED_VERSION_FIELDS)),
+  ),
   LIMITS.items_max,
 );
 const FILE_FIELDS = either(tuple(VERSIONS_FIELD, u53, u53), tuple(VERSIONS_FIELD, u53, u53, u53));
@@ -74,7 +95,7 @@ const CONTENTS_REPORT_FIELDS = tuple(u53, list(u53, FILE_SERVICE.limits.missing_
 export const FILE_ROW: RowCodec<string, FileVersionsRow> = {
   since: 3,
   pack: ({ versions, deletionNumber, removedAt, expiresAt }) => [
-    versions.map(({ number, size, createdAt, modifiedAt, nodes, root, sha256, hashState }) => [
+    versions.map(({ number, size, createdAt, modifiedAt, nodes, root, sha256, hashState, fileId, isLeftBehind }) => [
       number,
       size,
       createdAt,
@@ -82,7 +103,7 @@ export const FILE_ROW: RowCodec<string, FileVersionsRow> = {
       hashToBuffer(root),
       sha256 === '' ? null : hashToBuffer(sha256),
       hashState === '' ? null : hashToBuffer(hashState),
-      ...(modifiedAt === 0 ? [] : [modifiedAt]),
+      ...(fileId > 0 ? [modifiedAt, fileId, isLeftBehind] : modifiedAt === 0 ? [] : [modifiedAt]),
     ]),
     deletionNumber,
     removedAt,
@@ -91,16 +112,31 @@ export const FILE_ROW: RowCodec<string, FileVersionsRow> = {
   unpack(packed) {
     const [versions, deletionNumber, removedAt, expiresAt = 0] = FILE_FIELDS.check(packed);
     return {
-      versions: versions.map(([number, size, createdAt, nodes, root, sha256, hashState, modifiedAt = 0]) => ({
-        number,
-        size,
-        createdAt,
-        modifiedAt,
-        nodes,
-        root: hashToString(root),
-        sha256: sha256 === null ? '' : hashToString(sha256),
-        hashState: hashState === null ? '' : hashToString(hashState),
-      })),
+      versions: versions.map(
+        ([
+          number,
+          size,
+          createdAt,
+          nodes,
+          root,
+          sha256,
+          hashState,
+          modifiedAt = 0,
+          fileId = 0,
+          isLeftBehind = false,
+        ]) => ({
+          number,
+          size,
+          createdAt,
+          modifiedAt,
+          nodes,
+          root: hashToString(root),
+          sha256: sha256 === null ? '' : hashToString(sha256),
+          hashState: hashState === null ? '' : hashToString(hashState),
+          fileId,
+          isLeftBehind,
+        }),
+      ),
       deletionNumber,
       removedAt,
       expiresAt,

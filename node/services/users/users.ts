@@ -2,7 +2,7 @@
 import { timingSafeEqual } from 'node:crypto';
 import { bytes, type Field, list, tuple, u53 } from '../../../protocol/encoding/fields.js';
 import type { FieldsOf } from '../../../protocol/schema/operations.js';
-import type { Permission } from '../../../protocol/schema/primitives/permissions.js';
+import type { AccessRequirement, Permission } from '../../../protocol/schema/primitives/permissions.js';
 import { type LimitValues, toLimitValues } from '../../../protocol/schema/services/service.js';
 import {
   CA_ID_BYTES,
@@ -20,6 +20,7 @@ import { hasBudget } from '../../engine/entry-budget.js';
 import type { Revocation } from '../../engine/log-entries.js';
 import { rejectMalformed } from '../../engine/operation-dispatcher.js';
 import { ResponsePage } from '../../engine/paging.js';
+import { findMissingPermission } from '../../engine/permissions.js';
 import { RULES_V4 } from '../../engine/rules.js';
 import {
   encodeResult,
@@ -138,6 +139,14 @@ export class UserService implements GroupService<typeof USER_SERVICE> {
 
   all(): Iterable<readonly [name: string, user: User]> {
     return this.#table.scan();
+  }
+
+  /** A session without a user belongs to a node, or to a cluster without logins, and has every permission. */
+  isPermitted(session: number, requirement: AccessRequirement): boolean {
+    const name = this.#sessions.userOf(session);
+    return (
+      name === '' || findMissingPermission(this.find(name)?.rights ?? [], [requirement], () => false) === undefined
+    );
   }
 
   /** True if `hash` matches one of the user's secrets. Takes the same time if the user does not exist. */

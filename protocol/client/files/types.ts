@@ -198,7 +198,8 @@ export interface Files {
   /**
    * Removes a file. For 24 hours, `revert()` can restore its retained versions. Resolves with the version number that
    * records the removal.
-   * @throws ConcordError NO_SUCH_FILE, or CONFLICT if `ifVersion` does not match
+   * @throws ConcordError NO_SUCH_FILE, CONFLICT if `ifVersion` does not match, or FORBIDDEN if a purge must delete
+   * versions at a former path that the user cannot write
    */
   remove(
     path: string,
@@ -207,7 +208,7 @@ export interface Files {
       readonly ifVersion?: number;
       /**
        * If true, also deletes all versions of the file, even if it is already removed, so that `revert()` cannot
-       * restore it. Default: false.
+       * restore it. That includes the versions that `move()` has left at its former paths. Default: false.
        */
       readonly purge?: boolean;
     },

@@ -49,6 +49,10 @@ const limits = {
     'Files in the cluster plus the removed files that can still be restored. At the limit: `FILE_LIMIT`.',
   ),
   versions_max: limit(6, 'Retained versions of a file, including the newest.'),
+  moved_versions_max: limit(
+    30,
+    'Earlier versions of a file that stay at its former paths. At the limit, a move deletes the oldest.',
+  ),
   files_per_list_max: limit(1000, 'Files in one `file.list` response.'),
   hashes_per_message_max: limit(1000, 'Hashes in one `chunks_have`.'),
   missing_max: limit(1000, 'File versions that a node can report as missing in one `file.holds` command.'),
@@ -279,7 +283,7 @@ export const FILE_SERVICE = {
       argument: params(PATH, CONDITION, PURGE),
       result: tuple(version),
       description:
-        'Removes a file. Its versions can still be read and restored for 24 hours, unless the command purges them. Result: `[version that records the removal]`, or `[0]` for a purge of a path without versions, after which the nodes still erase the contents of deleted files.',
+        'Removes a file. Its versions can still be read and restored for 24 hours, unless the command purges them. A purge also deletes the versions that the moves of the file have left at other paths, and fails with `FORBIDDEN` unless the user can write those paths. Result: `[version that records the removal]`, or `[0]` for a purge of a path without versions, after which the nodes still erase the contents of deleted files.',
       text: ({ path, condition, purge }) => `rm ${path}${formatCondition(condition)}${purge ? ' --purge' : ''}`,
     }),
     'file.move': command(114, {

@@ -50,6 +50,8 @@ function versionRowOf(data: Buffer, hasState: boolean): VersionRow {
       number: 1,
       createdAt: 0,
       modifiedAt: 0,
+      fileId: 0,
+      isLeftBehind: false,
       nodes: '',
       size: data.length,
       root: hashToString(splitIntoChunks(data).root),

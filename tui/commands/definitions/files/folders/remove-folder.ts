@@ -20,7 +20,9 @@ export function removeFolder(folder: string, purge: boolean, call: CommandCall):
         run.countDone(size);
       } catch (error) {
         if (!(error instanceof ConcordError) || error.code !== 'NO_SUCH_FILE') throw error;
-        run.omit(path, VANISHED);
+        // The purge of a moved file also deletes the versions at its former paths.
+        if (purge) run.countDone(size);
+        else run.omit(path, VANISHED);
       }
     });
   });
