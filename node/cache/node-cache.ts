@@ -326,6 +326,13 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
     pollTimer.fire();
   }
 
+  /** Yields the values in this node's memory: those of its cache lines, and the writes that it backs up. */
+  *values(): Iterable<readonly [key: string, value: Buffer | null]> {
+    yield* this.host.controller.values();
+    const { records } = this.#replication;
+    for (const owner of records.owners) for (const [key, { value }] of records.recordsOf(owner)) yield [key, value];
+  }
+
   /** The node that holds this cache's writes until they are in the Raft log; '' if there is none. */
   get backupNode(): string {
     return this.#replication.backupNode;

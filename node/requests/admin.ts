@@ -3,6 +3,7 @@
 import { FieldError, flag, list, orNull, text, u53 } from '../../protocol/encoding/fields.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
+import { SEARCH_TEXT_LENGTH_MAX, SEARCH_TEXTS_MAX } from '../../protocol/schema/compaction.js';
 import type { ComparisonResult } from '../../protocol/schema/node-state.js';
 import { encodeQuorumReport, type QuorumReport } from '../../protocol/schema/quorum.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
@@ -86,7 +87,7 @@ export interface AdminHost extends ReplicaSource {
   handleBackup(argument: AdminRequestArgument, deadline_ms: number, done: AdminResponder): void;
   /** Discards the fencing tokens of released locks. `done` gets the Raft groups in which this leader has finished. */
   pruneTokens(deadline: number, done: (groups: string[]) => void): void;
-  readonly compactor: Pick<Compactor, 'start' | 'state'>;
+  readonly compactor: Pick<Compactor, 'start' | 'state' | 'readReport'>;
   wake(): void;
   readonly faults?: FaultInjection | undefined;
   onFaultsChanged?(command: string): void;
@@ -116,6 +117,7 @@ const idField = text(LIMITS.id_length_max);
 const nameField = text(LIMITS.name_length_max);
 const groupField = text(LIMITS.group_length_max);
 const groupsField = list(groupField, LIMITS.groups_max);
+const searchTextsField = list(text(SEARCH_TEXT_LENGTH_MAX), SEARCH_TEXTS_MAX);
 
 export class AdminHandler {
   readonly #host: AdminHost;
@@ -171,9 +173,11 @@ export class AdminHandler {
     else if (command === 'prune_tokens')
       host.pruneTokens(host.now() + deadline_ms * PRUNE_TIME_SHARE, (groups) => respond(null, groups));
     else if (command === 'compact' || command === 'compaction') {
-      if (command === 'compact') host.compactor.start(flag.check(argument['purge'] ?? false));
+      if (command === 'compact') this.#compact(argument);
       respond(null, host.compactor.state);
-    } else if (isCacheAdminRequest(command))
+    } else if (command === 'findings')
+      respond(null, host.compactor.readReport(nameField.check(argument['search']), u53.check(argument['from'] ?? 0)));
+    else if (isCacheAdminRequest(command))
       host.handleCache(command, argument, deadline_ms, (value) => respond(null, value));
     else if (isFileAdminRequest(command)) host.handleFiles(command, argument, respond);
     else if (isFaultCommand(command)) this.#handleFault(command, argument, respond);
@@ -208,6 +212,15 @@ export class AdminHandler {
       respond(error, value);
       this.#host.onFaultsChanged?.(command);
     });
+  }
+
+  #compact(argument: AdminRequestArgument): void {
+    const purge = flag.check(argument['purge'] ?? false);
+    const texts = searchTextsField.check(argument['absent'] ?? []);
+    if (texts.includes('') || (texts.length > 0 && !purge))
+      throw new FieldError('`absent` needs `purge`, and none of its texts can be empty');
+    const search = texts.length === 0 ? undefined : { id: nameField.check(argument['search']), texts };
+    this.#host.compactor.start(purge, search);
   }
 
   #compare(argument: AdminRequestArgument, deadline_ms: number, respond: AdminResponder): void {

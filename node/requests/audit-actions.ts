@@ -94,7 +94,8 @@ function describeOperation(
 
 function describeAdmin({ word: command, argument }: MessageOf<'admin'>): AuditAction {
   const fields = new Map(typeof argument === 'object' && argument !== null ? Object.entries(argument) : []);
-  const action = { action: command, request: '', isRoutine: command === 'backup' && !fields.has('group') };
+  const isRoutine = command === 'findings' || (command === 'backup' && !fields.has('group'));
+  const action = { action: command, request: '', isRoutine };
   if (command === 'certificate') {
     if (fields.size === 1 && fields.get('status') === true)
       return { ...action, target: '', detail: 'status', isRoutine: true };

@@ -4,13 +4,14 @@
  */
 import { ConcordError } from '../../protocol/errors.js';
 import type { Scheduler } from '../../protocol/platform/env.js';
-import type { CompactionState, StoredSizes } from '../../protocol/schema/compaction.js';
+import type { CompactionState, SearchReport, StoredSizes } from '../../protocol/schema/compaction.js';
 import { type Callback, type FileError, isOutOfSpace, runInParallel } from '../environment/callbacks.js';
 import type { StateStore } from '../environment/state-store.js';
 import type { Checkpoints } from '../replication/checkpoints/checkpoints.js';
 import type { Replica } from '../replication/replicas/replica.js';
 import type { NodeEvent } from '../stats/node-event.js';
 import type { WriteAheadLog } from '../storage/write-ahead-log.js';
+import { DataSearch, type DataSearchHost } from './data-search.js';
 import { POLL_INTERVAL_MS, pollUntil } from './poll-until.js';
 
 /** Maximum wait for a Raft group's leader to confirm that this node has applied all earlier commands. */
@@ -19,6 +20,16 @@ const READ_INDEX_WAIT_MS_MAX = 1000;
 const FLUSH_COMMIT_MS = 250;
 /** Maximum wait for the checkpoints. A replica that lags, or whose rows do not fit on the disk, may never write one. */
 const CHECKPOINT_WAIT_MS_MAX = 30_000;
+/** The findings of a search can contain its texts, so a node drops them after this time if no client has read them. */
+const REPORT_RETENTION_MS = 60_000;
+/** The name and the part of a finding have at most 3 KiB each, so this many fit a response. */
+const FINDINGS_PER_PAGE = 128;
+
+/** The texts that a purge searches for, and the ID under which the client requests the findings. */
+export interface SearchRequest {
+  readonly id: string;
+  readonly texts: readonly string[];
+}
 
 export interface CompactorHost {
   readonly scheduler: Pick<Scheduler, 'now' | 'after'>;
@@ -32,6 +43,7 @@ export interface CompactorHost {
   isCurrent(replica: Replica): boolean;
   /** Begins to delete the state of the shards that have moved away. Returns those whose state still exists. */
   tryDiscardFormerShards(): string[];
+  readonly search: DataSearchHost;
   wake(): void;
   chunkBytes(): number;
   /** Permanently deletes removed files and this node's unreferenced chunks. `done` receives null or why it failed. */
@@ -53,6 +65,7 @@ export class Compactor {
   #mustRepeat = false;
   /** The steps of the running compaction that have failed. The later steps still run, because they also free space. */
   #problems: string[] = [];
+  readonly #reportById = new Map<string, SearchReport>();
 
   constructor(host: CompactorHost) {
     this.#host = host;
@@ -63,16 +76,29 @@ export class Compactor {
     return this.#state;
   }
 
-  /** Starts a compaction, unless one is running. @throws ConcordError RETRY if the running one does not purge */
-  start(purge: boolean): void {
+  /**
+   * Starts a compaction, unless one is running. `search` needs `purge`.
+   * @throws ConcordError RETRY if the running one does not purge, or if there is a search
+   */
+  start(purge: boolean, search?: SearchRequest): void {
     if (this.#state !== null && this.#state.step !== 'done') {
+      if (search !== undefined)
+        throw new ConcordError('RETRY', 'this node is running another compaction: retry when it has ended');
       if (purge && !this.#isPurging)
         throw new ConcordError('RETRY', 'this node is running a compaction without a purge: retry when it has ended');
       this.#mustRepeat ||= purge;
-    } else this.#run(purge, this.#measure());
+    } else this.#run(purge, this.#measure(), search);
   }
 
-  #run(purge: boolean, before: StoredSizes): void {
+  /** Returns a page of a search's findings, or null if there is no report. The empty last page drops the report. */
+  readReport(id: string, from: number): SearchReport | null {
+    const report = this.#reportById.get(id);
+    if (report === undefined) return null;
+    if (from >= report.findings.length) this.#reportById.delete(id);
+    return { ...report, findings: report.findings.slice(from, from + FINDINGS_PER_PAGE) };
+  }
+
+  #run(purge: boolean, before: StoredSizes, search?: SearchRequest): void {
     this.#isPurging = purge;
     this.#mustRepeat = false;
     this.#problems = [];
@@ -81,9 +107,9 @@ export class Compactor {
     else
       this.#host.purgeFiles((problem) => {
         // After a purge of files, this node's view of the shard placement is current.
-        if (problem === null) return this.#discardFormerShards(() => this.#compactStore());
+        if (problem === null) return this.#discardFormerShards(() => this.#compactStore(search));
         this.#problems.push(`the space of removed files was not freed, because ${problem}`);
-        this.#compactStore();
+        this.#compactStore(search);
       });
   }
 
@@ -104,12 +130,33 @@ export class Compactor {
     });
   }
 
-  #compactStore(): void {
+  #compactStore(search?: SearchRequest): void {
     this.#update({ step: 'checkpointing' });
     // A key's deletion is acknowledged before any node's cache has flushed it to the log.
     this.#host.scheduler.after(this.#host.cacheFlush_ms + FLUSH_COMMIT_MS, () =>
-      this.#writeCheckpoints((isComplete) => this.#copyStore(isComplete)),
+      this.#writeCheckpoints((isComplete) => {
+        if (this.#isPurging) this.#host.clearNamedStatistics();
+        if (search === undefined) this.#copyStore(isComplete);
+        else this.#searchData(search, () => this.#copyStore(isComplete));
+      }),
     );
+  }
+
+  /**
+   * Runs between the checkpoints and the copy, so that each record is either found or erased. After the purge, a search
+   * would miss a record that was deleted meanwhile, and whose bytes are therefore still on disk.
+   */
+  #searchData(search: SearchRequest, done: () => void): void {
+    this.#update({ step: 'searching' });
+    new DataSearch(this.#host.search, search.texts).run(this.#currentReplicas(), (error, report) => {
+      // The error's message could quote a row, and problems are logged.
+      if (error !== null)
+        this.#problems.push(
+          `the search was aborted (${(error as FileError).code ?? error.name}): check the disk's free space and \`health\`, then retry`,
+        );
+      this.#reportById.set(search.id, report);
+      done();
+    });
   }
 
   #copyStore(hasAllCheckpoints: boolean): void {
@@ -205,7 +252,6 @@ export class Compactor {
   }
 
   #finish(): void {
-    if (this.#isPurging) this.#host.clearNamedStatistics();
     if (this.#mustRepeat && this.#state !== null && this.#problems.length === 0) {
       this.#run(true, this.#state.before);
       return;
@@ -216,6 +262,8 @@ export class Compactor {
     if (error === null) this.#host.event('compacted', fields);
     else this.#host.event('compaction failed', { ...fields, error });
     this.#update({ step: 'done', after, error });
+    for (const id of this.#reportById.keys())
+      this.#host.scheduler.after(REPORT_RETENTION_MS, () => this.#reportById.delete(id));
   }
 
   #update(changes: Partial<CompactionState>): void {

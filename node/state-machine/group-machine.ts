@@ -38,7 +38,7 @@ import type { CheckpointView } from '../engine/tables/checkpoint-view.js';
 import { numberRow } from '../engine/tables/stored-table.js';
 import type { Table } from '../engine/tables/table.js';
 import { stringKey } from '../engine/tables/table-keys.js';
-import type { Tables } from '../engine/tables/tables.js';
+import type { TableCodec, Tables } from '../engine/tables/tables.js';
 import type { WorkBudget } from '../engine/tables/work-budget.js';
 import { WallClockTimeline } from '../engine/timeline.js';
 import { isUnsequenced } from '../engine/unsequenced.js';
@@ -453,6 +453,10 @@ export class GroupMachine {
   }
 
   /** Creates an empty digest, to which the caller must add the stored rows of one of this group's checkpoints. */
+  codecOf(table: string): TableCodec | undefined {
+    return this.#tables.lookUp(table).codec;
+  }
+
   createDigest(): StateDigest {
     return new StateDigest(this.#tables);
   }

@@ -20,7 +20,7 @@ export interface ReaderLimits {
 
 export interface LongRead {
   /** The name of the task in the node's log. */
-  readonly task: 'backup' | 'comparison' | 'state copy';
+  readonly task: 'backup' | 'comparison' | 'search' | 'state copy';
   readonly group: string;
   readonly space: number;
   /** Called once if the read is aborted. From then on, its readers throw. */

@@ -481,6 +481,12 @@ export class CacheController<R> {
       yield [name, 'I', 0, 0];
   }
 
+  /** Yields the value that reads of each cached key return, and any newer value that is not yet safe. */
+  *values(): Iterable<readonly [key: string, value: Buffer | null]> {
+    for (const { key, state, safeRecord, newestRecord } of [...this.#lines.values()])
+      if (state !== 'I') for (const { value } of new Set([safeRecord, newestRecord])) yield [key, value];
+  }
+
   /** False if the key is not cached. */
   isEvictable(key: string): boolean {
     const line = this.#lines.get(key);

@@ -1,7 +1,8 @@
-/** Persists the command history in a file that only its owner can read. Lines with a secret are not stored. */
+/** Persists the command history in a file that only its owner can read. It omits secrets and the texts of `--absent`. */
 import { mkdir, open, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { redactSecrets } from '../../protocol/secrets/secret-text.js';
+import { redactAbsentTexts } from '../syntax/absent-flag.js';
 import { HISTORY_LINES_MAX } from './editor/history.js';
 import { WrappedSecretDetector } from './recording/wrapped-secrets.js';
 import type { HistoryFile } from './screen-context.js';
@@ -57,7 +58,7 @@ export function openHistory(file: string | null): HistoryFile {
 }
 
 function hasSecret(line: string): boolean {
-  return redactSecrets(line) !== line;
+  return redactSecrets(redactAbsentTexts(line)) !== line;
 }
 
 async function appendPrivate(file: string, text: string): Promise<void> {

@@ -28,7 +28,7 @@ export interface ArgumentKinds {
   message: MessageArgument;
   /** A `name=value` pair. The flag can be repeated. */
   pairs: readonly (readonly [name: string, value: string])[];
-  /** All remaining tokens, unparsed. */
+  /** All remaining tokens, unparsed. A flag takes one token, and can be repeated. */
   texts: readonly string[];
   key: string;
   /** The version of a key or file. 0 means that it does not exist. */

@@ -34,6 +34,7 @@ import { BackupHandler } from '../../requests/backup.js';
 import { handleCertificateRequest } from '../../requests/certificate.js';
 import { CommandHandler, type CommandHost } from '../../requests/commands.js';
 import { Compactor } from '../../requests/compaction.js';
+import type { DataSearchHost } from '../../requests/data-search.js';
 import { InvitationHandler } from '../../requests/invitation.js';
 import { ReadHandler } from '../../requests/reads.js';
 import { recheckConnections } from '../../requests/recheck.js';
@@ -44,6 +45,7 @@ import { SubscriptionTable } from '../../requests/subscriptions.js';
 import { clearNamedStatistics, pruneTokens } from '../../requests/trace-eraser.js';
 import { WaitVerification } from '../../requests/wait-verification.js';
 import { CoherenceService } from '../../services/cache/coherence-service.js';
+import { hashToBuffer } from '../../services/files/rows.js';
 import type { DataFileGuard } from '../../storage/data-file-guard.js';
 import { CompactedError } from '../../storage/errors.js';
 import { deleteLeftoverState } from '../../storage/leftover-state.js';
@@ -416,6 +418,7 @@ export class Subsystems {
         replicas: () => groups.replicas(),
         isCurrent: (replica) => groups.isCurrentReplica(replica),
         tryDiscardFormerShards: () => stateStorage.tryDiscardFormerShards(),
+        search: this.#createSearchHost(),
         wake: () => this.loop.wake(),
         chunkBytes: () => this.files.store.usedBytes,
         deleteLeftoverState: (done) => deleteLeftoverState(env.files, options.data, done),
@@ -431,6 +434,21 @@ export class Subsystems {
         this.notifyStatusChanged();
       },
     });
+  }
+
+  #createSearchHost(): DataSearchHost {
+    const { checkpoints, longReaders } = this.stateStorage;
+    return {
+      scheduler: { defer: (task) => this.env.scheduler.defer(() => this.isHalted || task()) },
+      longReaders,
+      spaceOf: (group) => checkpoints.latestOf(group)?.space,
+      cachedValues: () => this.cache.values(),
+      status: () => buildNodeState(this),
+      localChunks: () => this.files.store.hashes(),
+      hasChunk: (chunk) => this.files.store.locate(chunk) !== undefined,
+      hasVersion: (number) => this.groups.files.findVersion(number) !== undefined,
+      readChunk: (chunk, done) => this.files.readChunk(hashToBuffer(chunk), (_, data) => done(data)),
+    };
   }
 
   #createCache(): NodeCache {

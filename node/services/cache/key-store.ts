@@ -30,6 +30,12 @@ export class ValueStore extends MessageStore {
   }
 }
 
+/** Splits a message of the `ValueStore`. The value shares its memory. */
+export function splitStoredValue(body: Buffer): [key: string, value: Buffer] {
+  const end = 2 + body.readUInt16BE();
+  return [body.toString('utf8', 2, end), body.subarray(end)];
+}
+
 export interface KeyUpdate {
   readonly value: Buffer | null;
   /** True if `value` is the key's stored value, which then need not be copied. */
@@ -93,10 +99,7 @@ export class KeyStore {
   /** Yields all keys and values in the order of their storage, which reads each page of values once and caches none. */
   *entries(): Iterable<readonly [key: string, value: Buffer]> {
     for (const page of this.#values.find('')?.backlogOf(PRIORITY.normal)?.pages ?? [])
-      for (const [, body] of page.messages()) {
-        const end = 2 + body.readUInt16BE();
-        yield [body.toString('utf8', 2, end), body.subarray(end)];
-      }
+      for (const [, body] of page.messages()) yield splitStoredValue(body);
   }
 
   /** Returns the key's version or, if it has no row, the highest version that it can have had. */

@@ -175,7 +175,7 @@ function readFlag(
   const [name = '', ...rest] = token.text.slice(2).split('=');
   const flag = getSupportedFlags(spec).find((item) => item.name === name);
   if (flag === undefined) throw explainUnknownFlag(name, token.start, spec);
-  if (Object.hasOwn(flags, name) && flag.kind !== 'pairs' && flag.kind !== 'globs')
+  if (Object.hasOwn(flags, name) && flag.kind !== 'pairs' && flag.kind !== 'globs' && flag.kind !== 'texts')
     throw usageError(`--${name} is specified twice`, token.start);
   if (flag.kind === 'switch') {
     if (rest.length > 0) throw usageError(`--${name} takes no value`, token.start);

@@ -2,6 +2,7 @@
 import { ConcordError, type ErrorDetails } from '../../../protocol/errors.js';
 import { redactSecrets, redactSecretsDeep } from '../../../protocol/secrets/secret-text.js';
 import { CommandCall, type CommandContext, type CommandOutcome } from '../../connection/command-call.js';
+import { redactAbsentTexts } from '../../syntax/absent-flag.js';
 import { AdviceError, advice, DEFAULT_PLACE, errorTextOf } from '../../syntax/advice.js';
 import type { CliCommandSpec } from '../../syntax/command-spec.js';
 import { withQuorumHint } from '../definitions/cluster/quorum-hint.js';
@@ -118,7 +119,7 @@ export function errorReply(
   const hint = code === 'USAGE' ? place.render(usageHint(line)) : cliHint(failure, place, command);
   const plain = { code, message, definite, hint, details: redactSecretsDeep(details) };
   return {
-    command: redactSecrets(line),
+    command: redactSecrets(redactAbsentTexts(line)),
     ok: false,
     result: null,
     error: command === undefined ? plain : rewordError(plain, command),
@@ -186,7 +187,7 @@ export function successReply(
 ): Reply {
   const { result, node, group, term, index, ms, found, unwell, unavailable, truncated, notes, summary } = outcome;
   const reply: Reply = {
-    command: line,
+    command: redactAbsentTexts(line),
     ok: true,
     result,
     error: null,

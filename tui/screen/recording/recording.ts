@@ -6,6 +6,7 @@ import { gunzipSync, gzip } from 'node:zlib';
 import { redactSecretsInJson } from '../../../protocol/secrets/secret-text.js';
 import { AUTO_SELECTION } from '../../connection/selection.js';
 import { upgradeFaultText } from '../../health/fault-text.js';
+import { redactAbsentTexts } from '../../syntax/absent-flag.js';
 import { QUORUM_CAUSE } from '../state/quorum-events.js';
 import { isRecordedAction, type RecordedAction, reduceScreen, type ScreenAction } from '../state/reducer.js';
 import { initialScreenState, type OutputEntry, pickRecordedState, type ScreenState } from '../state/screen-state.js';
@@ -219,7 +220,16 @@ function readLines({ lines, compressed }: RecordingChapter): readonly string[] {
 
 /** Joins lines for storage and redacts secrets. Everything that is written to a recording passes through here. */
 export function toRedactedText(lines: readonly string[]): string {
-  return lines.map((line) => `${redactSecretsInJson(line)}\n`).join('');
+  return lines.map((line) => `${redactSecretsInJson(redactSearches(line))}\n`).join('');
+}
+
+/** Also omits the findings of `compact --absent`, because the name of a finding can contain the text. */
+function redactSearches(json: string): string {
+  if (redactAbsentTexts(json) === json) return json;
+  return JSON.stringify(JSON.parse(json), (key, value) => {
+    if (key === 'found' && Array.isArray(value)) return null;
+    return typeof value === 'string' && (key === 'line' || key === 'command') ? redactAbsentTexts(value) : value;
+  });
 }
 
 /** Compresses a finished chapter in the background. */

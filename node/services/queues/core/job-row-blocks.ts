@@ -10,7 +10,7 @@ type JobKey = readonly [queue: string, id: number];
 /** `bytes` estimates the memory of `rows`. */
 type Block<V> = { readonly rows: readonly (V | undefined)[]; readonly bytes: number };
 
-const JOBS_PER_BLOCK = 16;
+export const JOBS_PER_BLOCK = 16;
 const EMPTY_BLOCK: Block<never> = { rows: Array.from({ length: JOBS_PER_BLOCK }), bytes: 0 };
 const PACKED_BLOCK = list(any, JOBS_PER_BLOCK);
 

@@ -67,7 +67,7 @@ describe('fault injection', () => {
       describePlacement: unexpectedCall,
       handleCache: unexpectedCall,
       handleFiles: unexpectedCall,
-      compactor: { start: unexpectedCall, state: null },
+      compactor: { start: unexpectedCall, state: null, readReport: () => null },
       wake: () => {},
       onFaultsChanged: (word) => notifications.push(word),
       ...(faults && { faults }),

@@ -1,15 +1,24 @@
 /** The CLI command `compact`, which returns the unused disk space of nodes to their file systems. */
+import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { CompactionState } from '../../../../protocol/schema/compaction.js';
+import type { CompactionState, Finding, SearchReport } from '../../../../protocol/schema/compaction.js';
 import { type CommandCall, requireNode } from '../../../connection/command-call.js';
 import { formatSize } from '../../../format/format.js';
 import { DEFAULT_PLACE, markRemedy } from '../../../syntax/advice.js';
 import { compareNames, formatList } from '../../../syntax/names.js';
 import { defineCommand } from '../define-command.js';
 import { isNodeUnreachable } from '../files/file-repair.js';
+import { checkSearch, formatFindings, readSearchReport, summarizeSearch } from './absent-texts.js';
 import { dropTraces } from './drop-traces.js';
 
 const POLL_INTERVAL_MS = 100;
+
+interface CompactionRequest {
+  readonly purge: boolean;
+  readonly absent?: readonly string[];
+  /** The ID under which each node keeps the findings of `absent`. */
+  readonly search?: string;
+}
 
 interface CompactionRow {
   readonly node: string;
@@ -18,6 +27,7 @@ interface CompactionRow {
   readonly files_before: number | null;
   readonly files_after: number | null;
   readonly error: string | null;
+  readonly found: readonly Finding[] | null;
 }
 
 export const COMPACT_COMMANDS = {
@@ -34,27 +44,42 @@ export const COMPACT_COMMANDS = {
         effect: 'destroys',
         help: 'also delete all removed files permanently, so that `revert` cannot restore them, and erase the bytes of all deleted jobs, keys and files from the data directories',
       },
+      {
+        name: 'absent',
+        kind: 'texts',
+        placeholder: 'text',
+        help: 'with --purge, also search all remaining data for this text, and name each record that contains it (repeatable)',
+      },
     ],
     effect: 'changes',
-    returns: '[{node, store_before, store_after, files_before, files_after, error}]',
-    failsIf: 'a node was not compacted, or only in part, or --purge may have left deleted data on a node',
+    returns: '[{node, store_before, store_after, files_before, files_after, error, found}]',
+    failsIf:
+      'a node was not compacted, or only in part, --purge may have left deleted data on a node, or a text of --absent was found or could not be ruled out',
     help: 'reclaim the disk space of deleted data',
     details:
-      'Replaces the state store of each node with a copy that has no unused space. The node keeps serving, and needs free disk space for the copy. The command waits as long as that takes: --timeout applies to each request. If the command is interrupted, the current node still finishes.\n`store_before`, `store_after`: the size of the state store in bytes, or null if it is unknown.\n`files_before`, `files_after`: the disk space of the stored file contents in bytes, or null if it is unknown.\n`error`: why the node was not compacted or only in part, or null.',
-    examples: ['compact', 'compact n2', 'compact --purge --yes'],
-    format: { description: 'one line per node, with its sizes before and after', text: formatCompactions },
+      'Replaces the state store of each node with a copy that has no unused space. The node keeps serving, and needs free disk space for the copy. The command waits as long as that takes: --timeout applies to each request. If the command is interrupted, the current node still finishes.\n`store_before`, `store_after`: the size of the state store in bytes, or null if it is unknown.\n`files_before`, `files_after`: the disk space of the stored file contents in bytes, or null if it is unknown.\n`error`: why the node was not compacted or only in part, or null.\n`found`: the records on the node that contain a text of --absent, as {kind, name, id, part}, or null if the node was not searched.\n--absent ignores letter case, and also finds a text that JSON or a URL has escaped. It cannot see into compressed, encrypted or otherwise encoded contents. The text is neither logged nor stored.',
+    examples: ['compact', 'compact n2', 'compact --purge --yes', 'compact --purge --absent ada@example.com --yes'],
+    format: {
+      description: 'one line per node, with its sizes before and after, and one per record that --absent has found',
+      text: formatCompactions,
+    },
     async run({ arguments: { node }, flags }, call) {
-      const { members } = await call.cluster();
+      const { purge = false, absent } = flags;
       const named = node ?? call.namedNode;
+      if (absent !== undefined) checkSearch(absent, purge, named);
+      const { members, groups } = await call.cluster();
       if (named !== undefined) requireNode(named, members);
       const nodes = named === undefined ? members.map(({ id }) => id).sort(compareNames) : [named];
-      if (flags.purge) await Promise.all(members.map(({ id }) => releaseDeletedKeys(id, call)));
-      const traceProblem = flags.purge ? await dropTraces(call) : null;
-      const result = await compactInTurn(nodes, flags.purge === true, call).finally(() => call.updateMeter(''));
+      if (purge) await Promise.all(members.map(({ id }) => releaseDeletedKeys(id, call)));
+      const traceProblem = purge ? await dropTraces(call) : null;
+      const request = { purge, ...(absent && { absent, search: randomUUID() }) };
+      const { rows: result, reports } = await compactInTurn(nodes, request, call).finally(() => call.updateMeter(''));
       const failed = result.filter(({ error }) => error !== null).map((row) => row.node);
-      if (failed.length === 0) return { result, ...(traceProblem !== null && { unwell: true, notes: [traceProblem] }) };
-      const note = `the erasure is incomplete: deleted data can remain on ${formatList(failed)} until this command succeeds`;
-      return { result, unwell: true, ...(flags.purge && { notes: [note] }) };
+      const problem = failed.length > 0 ? describeIncompleteErasure(failed) : traceProblem;
+      const search = absent && summarizeSearch(reports, groups, problem !== null);
+      const notes = [...(purge && problem !== null ? [problem] : []), ...(search?.notes ?? [])];
+      const isWell = problem === null && search?.isAbsent !== false;
+      return { result, ...(!isWell && { unwell: true }), ...(notes.length > 0 && { notes }) };
     },
     screenResult: (rows) => ({ text: formatCompactions(rows) }),
   }),
@@ -70,38 +95,51 @@ async function releaseDeletedKeys(node: string, call: CommandCall): Promise<void
   }
 }
 
-async function compactInTurn(nodes: readonly string[], purge: boolean, call: CommandCall): Promise<CompactionRow[]> {
+function describeIncompleteErasure(nodes: readonly string[]): string {
+  return `the erasure is incomplete: deleted data can remain on ${formatList(nodes)} until this command succeeds`;
+}
+
+async function compactInTurn(nodes: readonly string[], request: CompactionRequest, call: CommandCall) {
   const rows: CompactionRow[] = [];
+  const reports: SearchReport[] = [];
   let lostNode = '';
   for (const node of nodes) {
     // If the compaction is what stopped a node, it must not stop the others too.
     const outcome =
-      lostNode === '' ? await compactNode(node, purge, call) : `skipped, because ${lostNode} stopped responding`;
+      lostNode === '' ? await compactNode(node, request, call) : `skipped, because ${lostNode} stopped responding`;
     if (outcome === null) lostNode = node;
-    const { before, after, error } =
-      typeof outcome === 'object' && outcome !== null
-        ? outcome
-        : { before: null, after: null, error: outcome ?? LOST_NODE_MESSAGE };
+    const hasRun = typeof outcome === 'object' && outcome !== null;
+    const { before, after, error } = hasRun
+      ? outcome
+      : { before: null, after: null, error: outcome ?? LOST_NODE_MESSAGE };
+    const report = hasRun && request.search !== undefined ? await readSearchReport(node, request.search, call) : null;
+    if (typeof report !== 'string' && report !== null) reports.push(report);
     rows.push({
       node,
       store_before: before?.store ?? null,
       store_after: after?.store ?? null,
       files_before: before?.files ?? null,
       files_after: after?.files ?? null,
-      error,
+      error: typeof report === 'string' ? [error ?? [], report].flat().join('; ') : error,
+      found: typeof report === 'string' ? null : (report?.findings ?? null),
     });
   }
-  return rows;
+  return { rows, reports };
 }
 
 const LOST_NODE_MESSAGE =
   'the node stopped responding or restarted, so it may not be compacted. Its data is safe: check its log, then retry';
 
 /** Returns the final state, the reason why the compaction did not start, or null if the node was lost during it. */
-async function compactNode(node: string, purge: boolean, call: CommandCall): Promise<CompactionState | string | null> {
+async function compactNode(
+  node: string,
+  argument: CompactionRequest,
+  call: CommandCall,
+): Promise<CompactionState | string | null> {
   const cluster = await call.cluster();
   const request = async (command: string) =>
-    (await cluster.admin(command, { purge }, call.callOptions(node))).value as CompactionState | null;
+    (await cluster.admin(command, command === 'compact' ? argument : {}, call.callOptions(node)))
+      .value as CompactionState | null;
   let state: CompactionState | null = null;
   try {
     for (
@@ -132,5 +170,5 @@ function formatCompactions(rows: readonly CompactionRow[], place = DEFAULT_PLACE
     ];
     return `${node}: ${parts.join(', ')}`;
   };
-  return rows.map(formatRow).join('\n');
+  return [...rows.map(formatRow), ...formatFindings(rows)].join('\n');
 }
