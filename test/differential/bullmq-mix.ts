@@ -342,7 +342,11 @@ export class BullMQClients {
     const random = this.#random;
     const action = random.pick(['clean', 'drain', 'retry', 'promote', 'obliterate', 'trim_events', 'limit'] as const);
     const state = action === 'promote' ? 'delayed' : random.pick(BULLMQ_STATES);
-    const fields = { state, before: this.#now, ...this.#some(0.4, { value: 3, force: true }) };
+    const fields = {
+      state,
+      before: this.#now,
+      ...this.#some(0.4, { value: 3, force: true, ids: Array.of(7, 1, 2, 3, 5, 8) }),
+    };
     this.#followCursor(
       `manage ${action}`,
       (cursor) =>

@@ -419,7 +419,10 @@ export class JobMix {
       ]) ?? [],
     );
     const [[completedId = id] = []] = jobs;
+    const { last = 0 } = fromPairs(this.#send('queue.follow', queue, []) ?? []);
     const [operation, argument] = random.pick<readonly [OperationName, unknown]>([
+      ['queue.clean', [['ids', [id, completedId, id + 1]], ...(id % 2 === 0 ? [] : [['state', 'completed']])]],
+      ['queue.erase_events', [Array.from({ length: Math.min(last, 40) }, (_, back) => last - back)]],
       ['queue.rerun', [['id', completedId]]],
       ['queue.clean', [['id', completedId], ...(id % 2 === 0 ? [] : [['state', 'completed']])]],
       [

@@ -43,7 +43,7 @@ import {
   type ServingOrder,
   withQueueName,
 } from './commands/commands.js';
-import { emitEvent, followEvents } from './commands/event-pages.js';
+import { emitEvent, eraseEvents, followEvents } from './commands/event-pages.js';
 import { cancelJob } from './commands/job-commands.js';
 import {
   ALL_STATE_NAMING,
@@ -228,6 +228,10 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
     'queue.follow': withQueueName((argument, queue, now) => followEvents(this.lifecycle, queue, argument, now)),
     'queue.emit': this.wrapHandler(
       (argument, { queue, at }) => emitEvent(this.lifecycle, queue, argument, at),
+      'marked',
+    ),
+    'queue.erase_events': this.wrapHandler(
+      ({ numbers }, { queue, at }) => eraseEvents(this.lifecycle, queue, numbers, at),
       'marked',
     ),
     'queue.result': withQueueName((argument, queue, now) => getJobResult(this.lifecycle, queue, argument, now)),

@@ -32,8 +32,9 @@ import {
 import { isBullMQQueue, unlessCode } from './bullmq-detection.js';
 
 /** The methods that a native queue and `BullMQAdmin` have in common. */
-export type AdministeredQueue = Omit<BullMQAdmin, 'schedulersAfter'>;
+export type AdministeredQueue = Omit<BullMQAdmin, 'schedulersAfter' | 'purgeListed' | 'redriveListed'>;
 type NativeQueue = Queue & Pick<RemoteJobAdmin<unknown>, 'readJob'>;
+export type PurgeRequest = CallOptions & { readonly state?: JobState; readonly older_than_ms?: number };
 type ManageField = ArgumentOf<'bullmq.manage'>[1][number];
 
 const BULLMQ_STATES_BY_STATE: Readonly<Record<JobState, readonly BullMQJobState[]>> = {
@@ -44,6 +45,11 @@ const BULLMQ_STATES_BY_STATE: Readonly<Record<JobState, readonly BullMQJobState[
   dead: ['failed'],
   completed: ['completed'],
 };
+
+/** Parents go first, so that the removal of their children does not release them. */
+export function purgedStates(selected: JobState | undefined): readonly JobState[] {
+  return selected ? [selected] : ['blocked', 'delayed', 'ready', 'dead'];
+}
 
 /** `onNote` receives what a call has left out, such as the jobs that a purge has kept. */
 export async function administerQueue(
@@ -148,15 +154,25 @@ export class BullMQAdmin {
     return await this.#manage('retry', { state: 'failed', value: n }, options);
   }
 
-  async purge(request: CallOptions & { readonly state?: JobState; readonly older_than_ms?: number }): Promise<number> {
+  /** Like `redrive`, for those of the jobs that are dead letters. */
+  redriveListed(ids: number[], options: CallOptions): Promise<number> {
+    return this.#manage('retry', { state: 'failed', ids }, options);
+  }
+
+  /** Like `purge`, but without notes. Examines only `ids`, if it is given. */
+  async purgeListed(ids: number[] | undefined, request: PurgeRequest): Promise<number> {
     const { state: selected, older_than_ms: age_ms = 0, ...options } = request;
-    // Parents go first, so that the removal of their children does not release them.
-    const states: readonly JobState[] = selected ? [selected] : ['blocked', 'delayed', 'ready', 'dead'];
-    const pending = states.filter((state) => state === 'ready' || state === 'delayed');
     const before = Math.max(0, Date.now() - age_ms);
     let total = 0;
-    for (const state of states.flatMap((each) => BULLMQ_STATES_BY_STATE[each]))
-      total += await this.#manage(age_ms > 0 ? 'clean' : 'drain', { state, age_ms, before }, options);
+    for (const state of purgedStates(selected).flatMap((each) => BULLMQ_STATES_BY_STATE[each]))
+      total += await this.#manage(age_ms > 0 ? 'clean' : 'drain', { state, age_ms, before, ids }, options);
+    return total;
+  }
+
+  async purge(request: PurgeRequest): Promise<number> {
+    const { state: selected, older_than_ms: age_ms = 0, ...options } = request;
+    const pending = purgedStates(selected).filter((state) => state === 'ready' || state === 'delayed');
+    const total = await this.purgeListed(undefined, request);
     const left = await this.#native.counts(options);
     if (age_ms === 0 && pending.some((state) => left[state] > 0))
       this.#onNote('a purge keeps the next job of each BullMQ scheduler: see `schedules` and `unschedule`');

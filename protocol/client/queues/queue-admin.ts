@@ -2,7 +2,7 @@
 
 import { decodeBody } from '../../encoding/body-value.js';
 import { ConcordError } from '../../errors.js';
-import type { ArgumentOf, OperationName, ResultOf } from '../../schema/operations.js';
+import type { ArgumentOf, FieldsOf, OperationName, ResultOf } from '../../schema/operations.js';
 import { fromPairs, toPairs } from '../../schema/primitives/named-values.js';
 import type { RequestDestination } from '../../schema/routing.js';
 import { JOB_STATES } from '../../schema/services/queues/job-admin.js';
@@ -129,15 +129,7 @@ export class RemoteQueueAdmin<Job> extends RemoteJobAdmin<Job> implements QueueA
     const older_than_ms = checkDuration('older_than_ms', rawAge);
     if (state !== 'completed' && older_than_ms === 0)
       return await removeInPages((cursor) => this.#request('queue.clear', [state ?? '', cursor], options));
-    for (let total = 0, cursor: number[] | undefined; ;) {
-      const argument = toPairs<ArgumentOf<'queue.clean'>[number]>({ state, older_than_ms, cursor });
-      const page = fromPairs(
-        await this.#request('queue.clean', argument, options).catch((error) => rethrowWithCount(error, total)),
-      );
-      total += page.count ?? 0;
-      if (page.cursor === undefined) return total;
-      ({ cursor } = page);
-    }
+    return await cleanInPages({ state, older_than_ms }, (argument) => this.#request('queue.clean', argument, options));
   };
 
   readonly delete = async (rawOptions?: CallOptions, ...surplus: unknown[]): Promise<QueueDeletion> => {
@@ -237,6 +229,21 @@ export function rethrowWithCount(error: unknown, count: number): never {
   if (count === 0 || !(error instanceof ConcordError)) throw error;
   const message = `the call stopped after it had changed ${count} of the jobs: ${problemOf(error)}`;
   throw new ConcordError(error.code, message, { definite: false, details: { ...error.details, count } });
+}
+
+/** Repeats `queue.clean` until it is complete, and returns the number of removed jobs. */
+export async function cleanInPages(
+  fields: FieldsOf<'queue.clean'>,
+  clean: (argument: ArgumentOf<'queue.clean'>) => Promise<ResultOf<'queue.clean'>>,
+): Promise<number> {
+  for (let total = 0, cursor: number[] | undefined; ;) {
+    const page = fromPairs(
+      await clean(toPairs({ ...fields, cursor })).catch((error) => rethrowWithCount(error, total)),
+    );
+    total += page.count ?? 0;
+    if (page.cursor === undefined) return total;
+    ({ cursor } = page);
+  }
 }
 
 /** Follows the cursor of a bulk removal, and returns the number of removed jobs. */

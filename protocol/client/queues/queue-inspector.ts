@@ -18,6 +18,7 @@ import type { QueuedMessage } from './types.js';
 /** The number of maximum-length stack traces that fit in one response. */
 const STACK_TRACES_PER_PAGE = 170;
 const SCHEDULES_PER_PAGE = 1000;
+const JOBS_PER_SEARCH_PAGE = 500;
 /** The limits of a listing for which the caller has set none. */
 const UNLIMITED_LISTING_JOBS_MAX = 10_000;
 const UNLIMITED_LISTING_BYTES_MAX = 64 << 20;
@@ -31,9 +32,12 @@ export type JobSelection = Omit<ValuesByName<ArgumentOf<'queue.jobs'>[number]>, 
   readonly n: number | undefined;
   /** The chunked values to download. Default: none, so the rows have their references. */
   readonly downloads?: readonly JobPart[];
+  /** Selects the jobs, which `n` and `offset` then count. It gets the whole row, even with `brief`. Default: all. */
+  readonly accepts?: ((row: JobRow) => Promise<boolean>) | undefined;
 };
 
-export interface MessageSelection extends Pick<JobSelection, 'n' | 'offset' | 'reverse' | 'priority' | 'downloads'> {
+export interface MessageSelection
+  extends Pick<JobSelection, 'n' | 'offset' | 'reverse' | 'priority' | 'downloads' | 'accepts'> {
   /** Default: all states. */
   readonly state?: MessageState | undefined;
   /** The last message of the previous page. Default: start at the first message. */
@@ -51,16 +55,20 @@ export class QueueInspector {
 
   /** Returns `n` jobs, or fewer if the queue has no more. With `isOnePage`, stops at the first page that has any. */
   async jobs(
-    { n: limit, downloads, ...selection }: JobSelection,
+    { n: limit, downloads, accepts, ...selection }: JobSelection,
     options: CallOptions | undefined,
     isOnePage = false,
   ): Promise<JobRow[]> {
     const rows: JobRow[] = [];
     const n = limit ?? UNLIMITED_LISTING_JOBS_MAX + 1;
     let bytes = 0;
-    const remaining = startOwnDeadline(this.#connection, options);
+    let skipped = accepts ? (selection.offset ?? 0) : 0;
+    const search = accepts && { brief: undefined, offset: undefined, most: JOBS_PER_SEARCH_PAGE };
+    // A search takes as long as the queue is long, so the timeout applies to each of its requests.
+    const remaining = accepts ? () => options : startOwnDeadline(this.#connection, options);
     for (let position = {}; ;) {
-      const argument = toPairs<ArgumentOf<'queue.jobs'>[number]>({ ...selection, ...position, most: n - rows.length });
+      const fields = { ...selection, most: n - rows.length, ...search, ...position };
+      const argument = toPairs<ArgumentOf<'queue.jobs'>[number]>(fields);
       const {
         jobs = [],
         cursor,
@@ -68,9 +76,11 @@ export class QueueInspector {
       } = fromPairs(await this.#connection.request(this.#target, 'queue.jobs', argument, options));
       for (const row of jobs) {
         let whole = await this.withBody(row, options);
+        if (whole && accepts && (!(await accepts(whole)) || skipped-- > 0)) continue;
         if (whole && downloads) whole = await this.#downloadListed(whole, remaining, downloads);
         if (whole === undefined) continue;
         rows.push(whole);
+        if (rows.length === limit) return rows;
         if (limit !== undefined) continue;
         const { body, result } = JOB_ROW.toFields(whole);
         bytes += (body?.length ?? 0) + (result?.length ?? 0);

@@ -8,7 +8,7 @@ describe('a replica that is rebuilt while jobs combine several features', () => 
     expect([...observed]).to.include.members([
       ...['ready', 'delayed', 'blocked', 'taken', 'dead'],
       ...['event progress', 'event completed', 'event failed', 'event dead'],
-      ...['queue.rerun', 'queue.clean', 'queue.lookup', 'queue.emit', 'queue.follow'],
+      ...['queue.rerun', 'queue.clean', 'queue.lookup', 'queue.emit', 'queue.follow', 'queue.erase_events'],
       ...['cause paused', 'cause rate', 'cause busy', 'cause delayed', 'cause group', 'cause children'],
       ...['waiting worker', 'busy worker', 'sessionless'],
     ]);

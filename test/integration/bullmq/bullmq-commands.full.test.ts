@@ -193,6 +193,20 @@ describe('commands on a BullMQ queue', () => {
         CHECKS[title]?.() ?? expect.fail('add a check'));
   }
 
+  it('selects jobs by their data, error and result with --match', async () => {
+    await app.add('other', { delay: HOUR_MS }, { to: 'grace' });
+    await shows('peek $Q delayed --match BOOM', { key: 'later' });
+    await shows(`completed $Q --match '"sent":true'`, { key: 'done' });
+    await shows('redrive $Q --match grace', { count: 0 });
+    await moves('redrive $Q --match boom', 'dead', 'waiting');
+    await shows('purge $Q --match ada --older-than 1h --yes', { count: 0 });
+    const { result, notes } = await reply('purge $Q --match ada --yes');
+    expect(result).to.deep.equal({ queue, count: 3 });
+    expect(String(notes)).to.match(/1 of the matching jobs .* scheduler.*kept 1 matching job in the state completed/);
+    await shows('purge $Q completed --match ada --yes', { count: 1 });
+    expect((await app.queue.getJobs()).map(({ name }) => name)).to.have.members(['other', 'yearly']);
+  });
+
   it('names the BullMQ queue for a bare name, until a native queue has that name', async () => {
     for (const line of ['queue # pause', 'purge # --yes', 'redrive #', 'job # 1'])
       await refuses(line.replace('#', app.name), queue);

@@ -8,6 +8,7 @@ import type { JobPart } from '../../../protocol/client/queues/queue-inspector.js
 import type { JobInfo } from '../../../protocol/client/types.js';
 import { CHILD_ROW } from '../../../protocol/schema/services/queues/flows.js';
 import { escapeHidden } from '../../../protocol/util/printable.js';
+import { searchedTextOf } from '../../commands/definitions/queues/matching-jobs.js';
 import { readThrottling } from '../../commands/definitions/queues/throttles.js';
 import { formatAge, formatCount } from '../../format/format.js';
 import { CELL_LENGTH_MAX, formatTable } from '../../format/table.js';
@@ -53,9 +54,7 @@ export function createJobCollection(queue: string, state: JobFilter): Collection
       for await (const jobs of jobPages(request, queue, state))
         yield jobs
           .map((job) => (isBullMQ ? decodeBullMQJob(job) : job))
-          .filter((job) =>
-            request.matches(() => [job.id, job.name, job.key, partText(job, 'body'), outcomeText(job)].join('\n')),
-          )
+          .filter((job) => request.matches(() => `${job.id}\n${searchedTextOf(job)}`))
           .map((job) => toItem(job, state));
     },
     async countTabs({ cluster, options }) {

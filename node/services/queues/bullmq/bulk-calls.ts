@@ -81,11 +81,11 @@ export class BulkCalls {
    * position]. Counting down from the jobs at the start makes the call end even if others keep arriving.
    */
   #runPage(queue: string, action: BulkAction, fields: Fields, at: Position): OutcomeOf<'bullmq.manage'> | BlockedKey {
-    const { state = 'delayed', age_ms = 0, value, before = 0, cursor = [] } = fields;
+    const { state = 'delayed', age_ms = 0, value, before = 0, cursor = [], ids } = fields;
     let [
       total = 0,
       left = Math.min(
-        countInState(this.#lifecycle, queue, state),
+        ids?.length ?? countInState(this.#lifecycle, queue, state),
         value && value < CLEAN_BATCH ? value : Number.POSITIVE_INFINITY,
       ),
       until = Math.max(0, at.date - age_ms),
@@ -94,16 +94,21 @@ export class BulkCalls {
     const isFinished = state === 'completed' || state === 'failed';
     const jobs_max = isFinished || action === 'promote' ? CHANGED_JOBS_MAX : PAGE_JOBS_MAX;
     const returnsIds = action === 'clean' || action === 'stalled';
-    const page = firstItems(listState(this.#lifecycle, queue, state, last, false), jobs_max);
+    const page =
+      ids?.slice(Math.max(0, ids.length - left)).map((id) => [0, 0, 0, id] as const) ??
+      firstItems(listState(this.#lifecycle, queue, state, last, false), jobs_max);
     const cleaned: string[] = [];
     let steps = 0;
     for (const position of page) {
       const id = position[3];
       const finishedAt = isFinished ? (this.#lifecycle.retention.lists.get(queue, id)?.finishedAt ?? 0) : 0;
-      if (finishedAt > until || (value && total >= value)) left = 0;
+      const isTooRecent = finishedAt > until;
+      // A state's list is in the order of finishing, but `ids` is not.
+      if ((isTooRecent && !ids) || (value && total >= value)) left = 0;
       if (left === 0 || !hasBudget(at, steps)) break;
       const jobId = returnsIds ? this.#jobs.jobIdOf(queue, id) : undefined;
-      const isChanged = this.#apply(queue, id, action, state, before, at);
+      if (ids) at.work?.spend(1);
+      const isChanged = !isTooRecent && this.#apply(queue, id, action, state, before, at);
       if (typeof isChanged === 'object' && steps === 0) return isChanged;
       if (typeof isChanged !== 'boolean') break;
       if (isChanged && jobId !== undefined) cleaned.push(jobId);

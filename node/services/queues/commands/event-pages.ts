@@ -1,14 +1,16 @@
-/** Handles `queue.follow` and `queue.emit`. */
+/** Handles `queue.follow`, `queue.emit` and `queue.erase_events`. */
 import type { FieldValue } from '../../../../protocol/encoding/fields.js';
 import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { toPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import type { EVENT_ROW } from '../../../../protocol/schema/services/queues/queue-events.js';
 import { JOB_EVENTS } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
+import { withinBudget } from '../../../engine/entry-budget.js';
 import { ResponsePage } from '../../../engine/paging.js';
 import { encodeResult, type Instant, type OutcomeOf, type Rejection, rejection } from '../../../engine/service.js';
 import { coversJob, isLifecycleEvent, isRangeEvent } from '../events/event-log.js';
 import { EVENT_BYTES_PER_PAGE_MAX } from '../events/events.js';
+import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
 import type { QueueStores } from '../lifecycle/queue-stores.js';
 
 const EVENTS_PER_PAGE_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
@@ -54,6 +56,26 @@ export function emitEvent(
   if (invalid !== undefined) return invalid;
   events.record(queue, 0, 'custom', value ?? null, at);
   return encodeResult([['number', events.eventRangeOf(queue).lastEventNumber]]);
+}
+
+export function eraseEvents(
+  lifecycle: MessageLifecycle,
+  queue: string,
+  numbers: readonly number[],
+  at: Instant,
+): OutcomeOf<'queue.erase_events'> {
+  const { events, retention } = lifecycle;
+  let examined = 0;
+  for (const eventNumber of withinBudget(at, numbers)) {
+    const event = events.storedEventAt(queue, eventNumber);
+    at.work?.spend(1, event?.value?.length);
+    examined++;
+    // Markers and range events hold no data of a job.
+    if (event === undefined || JOB_EVENTS[event.kind] === undefined || isRangeEvent(event)) continue;
+    if (lifecycle.locate(queue, event.jobId) === undefined && !retention.isCompleted(queue, event.jobId))
+      events.erase(queue, eventNumber, event);
+  }
+  return encodeResult(examined);
 }
 
 function checkLifecycleEvents({ settings, events }: QueueStores, queue: string): Rejection | undefined {

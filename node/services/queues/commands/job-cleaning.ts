@@ -1,6 +1,8 @@
 /** Handles `queue.clean`, which removes completed jobs, and other jobs by their age. */
 import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { toPairs } from '../../../../protocol/schema/primitives/named-values.js';
+import type { JobState } from '../../../../protocol/schema/services/queues/job-admin.js';
+import { withinBudget } from '../../../engine/entry-budget.js';
 import { encodeResult, type OutcomeOf } from '../../../engine/service.js';
 import { STATE_MASKS, stateNameAt } from '../core/state-names.js';
 import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
@@ -9,10 +11,13 @@ import type { QueueCommandContext } from './commands.js';
 import { rejectChange, rejectMissingJob } from './job-errors.js';
 import { purgeSelection } from './purge.js';
 
-/** The cursor is [the age limit as `Instant.date`, the same as Unix time, the ID below which the purge continues]. */
+/**
+ * The cursor is [the age limit as `Instant.date`, the same as Unix time, the ID below which the purge continues, or
+ * the position in `ids`].
+ */
 export function cleanQueue(
   lifecycle: MessageLifecycle,
-  { id, state, older_than_ms = 0, cursor = [] }: FieldsOf<'queue.clean'>,
+  { id, ids, state, older_than_ms = 0, cursor = [] }: FieldsOf<'queue.clean'>,
   context: QueueCommandContext,
 ): OutcomeOf<'queue.clean'> {
   const { queue, at } = context;
@@ -22,6 +27,13 @@ export function cleanQueue(
     return isExpected ? removeJob(lifecycle, id, context) : rejectChange(lifecycle, 'remove', queue, id, at);
   }
   const [date = Math.max(0, at.date - older_than_ms), wall = Math.max(0, (at.wall ?? 0) - older_than_ms)] = cursor;
+  if (ids !== undefined) {
+    const from = cursor[2] ?? 0;
+    const matches = (listed: number) => older_than_ms === 0 || isOld(lifecycle, queue, listed, date, wall);
+    const [count, examined] = purgeListed(lifecycle, ids.slice(from), state, matches, context);
+    const next = from + examined;
+    return encodeResult(toPairs({ count, cursor: next < ids.length ? [date, wall, next] : undefined }));
+  }
   if (state === 'completed') {
     const { count, hasMore } = lifecycle.retention.purgeCompleted(queue, date, at);
     return encodeResult(toPairs({ count, cursor: hasMore ? [date, wall] : undefined }));
@@ -33,6 +45,34 @@ export function cleanQueue(
   return encodeResult(toPairs({ count, cursor: next === 0 ? undefined : [date, wall, next] }));
 }
 
+/** Removes those of the jobs that are in `state` and match, as far as the work budget allows. */
+function purgeListed(
+  lifecycle: MessageLifecycle,
+  ids: readonly number[],
+  state: JobState | undefined,
+  matches: (id: number) => boolean,
+  { queue, at }: QueueCommandContext,
+): readonly [count: number, examined: number] {
+  const { retention } = lifecycle;
+  const mask = state === undefined ? DEFAULT_PURGE_MASK : state === 'completed' ? 0 : STATE_MASKS[state];
+  const removed: number[] = [];
+  let examined = 0;
+  for (const id of withinBudget(at, ids)) {
+    at.work?.spend(1);
+    examined++;
+    const location = lifecycle.locate(queue, id);
+    const isInState = location
+      ? (STATE_MASKS[stateNameAt(location)] & mask) !== 0
+      : state === 'completed' && retention.isCompleted(queue, id);
+    if (!isInState || !matches(id)) continue;
+    if (location) lifecycle.cancel(queue, location, at);
+    else retention.dropCompleted(queue, id, at);
+    removed.push(id);
+  }
+  if (state !== 'completed') lifecycle.events.recordMany(queue, removed, 'purged', at);
+  return [removed.length, examined];
+}
+
 function isOld(
   { retention, events }: MessageLifecycle,
   queue: string,
@@ -40,8 +80,8 @@ function isOld(
   date: number,
   wall: number,
 ): boolean {
-  const deadLetter = retention.lists.get(queue, id);
-  if (deadLetter !== undefined) return deadLetter.finishedAt <= date;
+  const finished = retention.lists.get(queue, id);
+  if (finished !== undefined) return finished.finishedAt <= date;
   const { created } = events.timelineOf(queue, id);
   return created > 0 && created <= wall;
 }

@@ -22,6 +22,8 @@ const COMPLETED_KIND = JOB_EVENTS.indexOf('completed');
 const DEAD_KIND = JOB_EVENTS.indexOf('dead');
 const PURGED_KIND = JOB_EVENTS.indexOf('purged');
 const REDRIVEN_KIND = JOB_EVENTS.indexOf('redriven');
+/** The stored kind of an erased event, which responses omit. */
+const ERASED_KIND = 254;
 /** A range event (one event for many jobs) covers IDs within one aligned span of this size. */
 const IDS_PER_RANGE_SPAN = 1024;
 /** The node status shows the progress of this many jobs, taken from the last `PROGRESS_LOOKBACK_EVENTS` + 1 events. */
@@ -121,8 +123,9 @@ export class JobEventLog {
     this.#rangeEvents = openPagedV5(tables, 'queues.events.ranges', RANGE_KEY, RANGE_EVENT_ROW, true);
     this.#summaryByQueue = openPagedV5(tables, 'queues.events.summaries', stringKey, SUMMARY_ROW, true);
     this.#events.observe(([queue, eventNumber], removed, added) => {
-      if (removed !== undefined) this.#unindexOldest(queue, eventNumber, removed);
-      if (added !== undefined) this.#indexEvent(queue, eventNumber, added);
+      if (removed !== undefined && added !== undefined) this.#unindexValue(queue, eventNumber, removed);
+      else if (removed !== undefined) this.#unindexOldest(queue, eventNumber, removed);
+      else if (added !== undefined) this.#indexEvent(queue, eventNumber, added);
     });
   }
 
@@ -192,6 +195,22 @@ export class JobEventLog {
     return event;
   }
 
+  /** Replaces `event`, which must not be a range event, with one that has only its time and job ID. */
+  erase(queue: string, eventNumber: number, { timestamp, jobId, value }: StoredEvent): void {
+    const kind = this.lastEventNumberOf(queue, jobId) === eventNumber ? PURGED_KIND : ERASED_KIND;
+    this.#events.put([queue, eventNumber], { timestamp, kind, jobId, value: null });
+    this.#totalValueBytes -= value?.length ?? 0;
+  }
+
+  #unindexValue(queue: string, eventNumber: number, erased: StoredEvent): void {
+    const summary = this.#summaryByQueue.get(queue) as EventSummary;
+    this.#summaryByQueue.put(queue, {
+      ...summary,
+      valueBytes: summary.valueBytes - (erased.value?.length ?? 0),
+      progress: summary.progress.filter(([reportNumber]) => reportNumber !== eventNumber),
+    });
+  }
+
   #unindexOldest(queue: string, eventNumber: number, event: StoredEvent): void {
     if (isRangeEvent(event)) this.#rangeEvents.delete([queue, event.kind, rangeSpanOf(event.jobId), eventNumber]);
     else if (this.lastEventNumberOf(queue, event.jobId) === eventNumber)
@@ -240,7 +259,7 @@ export class JobEventLog {
     const { timestamp, kind, jobId, value } = stored;
     const summary = this.#summaryByQueue.get(queue);
     if (isRangeEvent(stored)) this.#rangeEvents.put([queue, kind, rangeSpanOf(jobId), eventNumber], 0, true);
-    else if (!isLifecycleEvent(stored)) this.#setLastEventNumber(queue, jobId, eventNumber);
+    else if (!isLifecycleEvent(stored) && kind !== ERASED_KIND) this.#setLastEventNumber(queue, jobId, eventNumber);
     let progress = summary?.progress ?? [];
     if (progress.length > 0)
       progress = progress.filter(

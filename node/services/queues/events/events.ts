@@ -514,6 +514,13 @@ export class JobEvents implements JobFeature {
     return [count, count < excess];
   }
 
+  /** Erases the stored `event`. Its number stays taken, because a gap would count as missed events. */
+  erase(queue: string, eventNumber: number, event: StoredEvent): void {
+    if (event.job !== undefined) this.#largeBodies.delete(event.job.bodyNumber);
+    this.#log.erase(queue, eventNumber, event);
+    this.#queuesByEventBytes.invalidate(queue);
+  }
+
   cancelListener(session: number, lane: number): void {
     this.#listeners.cancelListener(session, lane);
   }

@@ -416,11 +416,19 @@ export const BULLMQ_SERVICE = {
       argument: params(
         action('clean', 'drain', 'retry', 'promote', 'stalled', 'obliterate', 'trim_events', 'limit'),
         fields(
-          namedFields({ state, before: time, age_ms: quantity('age_ms', u53), value: count, force: flag, cursor }),
+          namedFields({
+            state,
+            before: time,
+            age_ms: quantity('age_ms', u53),
+            value: count,
+            force: flag,
+            cursor,
+            ids: { ...list(identifier('id', u53), JOBS_MAX), since: 11 },
+          }),
         ),
       ),
       result: MANAGE_RESULT,
-      description: `Runs one page of a bulk call of BullMQ. \`age_ms\` selects finished jobs, and the Unix time \`before\` selects others. \`value\` is the maximum number of jobs to clean, the number of events to keep, or for \`limit\` the ms for which the rate limiter stays exhausted. A job whose lock has expired stays active until \`stalled\` requeues it. Result: the client repeats the command with the cursor until that is empty. ${WAITS}`,
+      description: `Runs one page of a bulk call of BullMQ. \`age_ms\` selects finished jobs, and the Unix time \`before\` selects others. With \`ids\`, the call examines only these native IDs, in their order. \`value\` is the maximum number of jobs to clean, the number of events to keep, or for \`limit\` the ms for which the rate limiter stays exhausted. A job whose lock has expired stays active until \`stalled\` requeues it. Result: the client repeats the command with the cursor until that is empty. ${WAITS}`,
       text: ({ action }, queue) => `${queuePrefix(queue)}bullmq ${action}`,
     }),
     'bullmq.schedule': command(46, {

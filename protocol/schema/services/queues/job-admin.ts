@@ -187,13 +187,22 @@ export const JOB_ADMIN_SERVICE = {
         param('older_than_ms', quantity('older_than_ms', u53), 'without `id`, the minimum age of the jobs'),
         param('id', id, 'the one job to remove, which can be a retained completed job'),
         PAGE_CURSOR,
+        param(
+          'ids',
+          list(id, messages_per_command_max.value),
+          'without `id`, the only jobs to examine, in this order',
+          {
+            since: 11,
+          },
+        ),
       ),
       result: namedFields({ count: u53, state: jobState, cursor: CURSOR }),
       description:
         'Removes one job in any state, or a page of jobs by their state and age. The age counts from the end of a completed or dead job, and from the creation of another job; a job whose creation time was not recorded stays. Result: `count`; with `id`, the `state` that the job had; and a `cursor` if the command must be repeated. Fails with `NOT_FOUND` if the job `id` is unknown, and with `WRONG_STATE` if that job is not in the given `state`.',
-      text({ id, state, older_than_ms }, queue) {
+      text({ id, state, older_than_ms, ids }, queue) {
         if (id !== undefined) return `${queuePrefix(queue)}job ${id} cancel --completed`;
-        return `${queuePrefix(queue)}purge${state ? ` ${state}` : ''}${formatMsFlag('older-than', older_than_ms ?? 0)}`;
+        const flags = `${formatMsFlag('older-than', older_than_ms ?? 0)}${ids ? ' --match' : ''}`;
+        return `${queuePrefix(queue)}purge${state ? ` ${state}` : ''}${flags}`;
       },
     }),
     'queue.rerun': command(215, {

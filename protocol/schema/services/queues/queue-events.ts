@@ -102,6 +102,16 @@ export const EVENT_OPERATIONS = {
     text: (_, queue) => `${queuePrefix(queue)}emit`,
     summary: (_, queue) => `${queuePrefix(queue)}emit a custom event`,
   }),
+  'queue.erase_events': command(249, {
+    since: 11,
+    ...WRITES_QUEUE,
+    audit: 'always',
+    argument: params(param('numbers', list(identifier('number', u53), batchLimit.value), 'the event numbers')),
+    result: u53,
+    description:
+      'Erases events that belong to no job, or to a job that the queue neither has nor retains. Other events stay. The last event of a job becomes a `purged` event without a name, key or value, so that a listener still learns of its end. Result: how many of the numbers were examined: repeat the command with the rest.',
+    text: ({ numbers }, queue) => `${queuePrefix(queue)}erase ${numbers.length} events`,
+  }),
   'queue.result': read(191, {
     since: 4,
     ...READS_QUEUE,

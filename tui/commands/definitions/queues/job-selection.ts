@@ -21,7 +21,14 @@ export const JOB_SELECTION_FLAGS = [
   { name: 'group', kind: 'text', help: 'with --unique, name the message group of the job (default: none)' },
 ] as const;
 
+export const MATCH_FLAG = {
+  name: 'match',
+  kind: 'text',
+  help: 'select only jobs whose name, key, message group, body, last error or result contains this text, ignoring case (default: all)',
+} as const;
+
 export const LISTING_FLAGS = [
+  MATCH_FLAG,
   { name: 'offset', kind: 'integer', help: 'skip this many jobs (default: 0)' },
   { name: 'reverse', kind: 'switch', help: 'list the jobs in reverse order' },
   { name: 'priority', kind: 'priority', help: 'list only jobs with this priority (default: all)' },

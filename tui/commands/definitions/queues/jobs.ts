@@ -26,6 +26,7 @@ import {
   listJobs,
   QUEUE_ARGUMENT,
 } from './job-selection.js';
+import { createJobMatcher } from './matching-jobs.js';
 import { describeParentCopy } from './parent-copy.js';
 
 export type JobRow = ReturnType<typeof toJobRow>;
@@ -177,9 +178,9 @@ export const JOB_COMMANDS = {
     returns: '[{id, body, result, failures, created, started, finished}]',
     help: 'list the completed jobs of a queue, newest first',
     details: `A queue retains completed jobs only after \`queue <queue> set keep-completed=1000\`, \`keep-completed-for=1d\` or \`keep=1h\`.\n\`name\`, \`key\`: added if a listed job has one.\n\`failures\`: how many attempts failed before the job completed.\n\`created\`, \`started\`, \`finished\`: when the job was produced, was last delivered, and completed, as ISO 8601 times.${sizeHelp('body')}${sizeHelp('result')}`,
-    examples: ['completed jobs', 'completed jobs 50 --after 17'],
+    examples: ['completed jobs', 'completed jobs 50 --after 17', 'completed jobs --match order-7'],
     format: 'rows',
-    async run({ arguments: { queue, n }, flags: { after, offset = 0, reverse = false, priority } }, call) {
+    async run({ arguments: { queue, n }, flags: { after, offset = 0, reverse = false, priority, match } }, call) {
       const inspector = RemoteQueueAdmin.inspectorOf((await call.cluster()).queue(queue));
       const last = after === undefined ? undefined : await inspector.job(after, call.callOptions(call.node));
       if (after !== undefined && (last && decodeJob(last))?.state !== 'completed')
@@ -190,9 +191,13 @@ export const JOB_COMMANDS = {
       const [selection] = parseListingOptions({ n: 1, offset, reverse, ...(priority !== undefined && { priority }) });
       const start = { cursor: after === undefined ? undefined : cursorAfter({ id: after }) };
       const downloads = call.isRaw ? (['result'] as const) : [];
+      const accepts = match === undefined ? undefined : await createJobMatcher(queue, match, call);
       async function readPage(length: number, last: JobInfo | undefined, options: CallOptions): Promise<JobInfo[]> {
         const position = last === undefined ? start : { cursor: cursorAfter(last), offset: undefined };
-        const rows = inspector.jobs({ ...selection, ...position, n: length, state: 'completed', downloads }, options);
+        const rows = inspector.jobs(
+          { ...selection, ...position, n: length, state: 'completed', downloads, accepts },
+          options,
+        );
         return (await explainRetention(queue, call, rows)).map(decodeJob);
       }
       async function toRows(listed: readonly JobInfo[]) {

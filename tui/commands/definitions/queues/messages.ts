@@ -49,6 +49,7 @@ import {
 import { sizeColumn } from './chunked-values.js';
 import { JOB_FLAGS, type JobFlags, toJobOptions } from './job-flags.js';
 import { identityColumns, listJobs } from './job-selection.js';
+import { createJobMatcher } from './matching-jobs.js';
 import { describeProduced } from './produced-text.js';
 
 type StoredMessage = NonNullable<ResultOf<'queue.dequeue'>>;
@@ -251,21 +252,23 @@ export function requireSameCluster(delivery: DeliveryReceipt, cluster: Cluster):
 
 type PeekSelection = Pick<PeekOptions, 'state' | 'offset' | 'reverse' | 'priority'> & {
   readonly n: number | undefined;
+  readonly match?: string;
 };
 
 /** `withStacks` adds the stack trace of each message's last error. */
 export async function peekMessages(
   queue: string,
-  { state, n, offset = 0, reverse = false, priority }: PeekSelection,
+  { state, n, offset = 0, reverse = false, priority, match }: PeekSelection,
   call: CommandCall,
   withStacks = false,
 ) {
   const [selection] = parseListingOptions({ n: 1, offset, reverse, ...(priority !== undefined && { priority }) });
   const inspector = RemoteQueueAdmin.inspectorOf((await call.cluster()).queue(queue));
   const downloads = call.isRaw ? (['body'] as const) : [];
+  const accepts = match === undefined ? undefined : await createJobMatcher(queue, match, call);
   const readPage = (length: number, after: QueuedMessage<Buffer> | undefined, options: CallOptions) =>
     inspector.messages(
-      { ...selection, ...(after && { after, offset: undefined }), n: length, state, downloads },
+      { ...selection, ...(after && { after, offset: undefined }), n: length, state, downloads, accepts },
       options,
     );
   async function toRows(messages: readonly QueuedMessage<Buffer>[]) {

@@ -16,7 +16,8 @@ import { flagsOf, toOptions } from '../param-flags.js';
 import { PARTIAL_HELP } from '../partial-results.js';
 import { sizeHelp } from './chunked-values.js';
 import { JOB_FLAGS, toJobOptions } from './job-flags.js';
-import { FIRST_PAGE_JOBS, JOB_COUNT_ARGUMENT, LISTING_FLAGS, QUEUE_ARGUMENT } from './job-selection.js';
+import { FIRST_PAGE_JOBS, JOB_COUNT_ARGUMENT, LISTING_FLAGS, MATCH_FLAG, QUEUE_ARGUMENT } from './job-selection.js';
+import { purgeMatching, redriveMatching } from './matching-jobs.js';
 import {
   acknowledge,
   changeDelivery,
@@ -339,7 +340,7 @@ export const QUEUE_COMMANDS = {
     returns: '[{id, state, body, deliveries, failures, until, reason}]',
     help: 'list the messages in a queue without consuming them',
     details: `Messages are listed in delivery order, apart from the turns of partitions.\n\`name\`, \`key\`: added if a listed job has one.\n\`until\`: milliseconds until a delayed message is ready, or until the visibility timeout of a message in flight expires.\n\`running\`: added if a listed message is in flight: milliseconds since its handler started, or null while it is only prefetched.\n\`deliveries\`, \`failures\`: how many times the message has been delivered, and how many times it has failed.\n\`reason\`: the last error of the message, or the reason given to \`reject\`.${sizeHelp('body')}`,
-    examples: ['peek jobs', 'peek jobs 100', 'peek jobs delayed 5'],
+    examples: ['peek jobs', 'peek jobs 100', 'peek jobs delayed 5', 'peek jobs --match ada@example.com'],
     format: 'rows',
     run: ({ arguments: { queue, state, n }, flags }, call) =>
       peekMessages(queue, { ...flags, n, ...(state !== undefined && { state: state as MessageState }) }, call),
@@ -371,16 +372,18 @@ export const QUEUE_COMMANDS = {
         keywords: ['all'],
       },
     ],
+    flags: [MATCH_FLAG],
     effect: 'changes',
     returns: '{queue, count}',
     help: 'retry dead letters, resetting their failure counts',
     details: '`count`: the number of dead letters that were requeued.',
-    examples: ['redrive jobs', 'redrive jobs 1'],
+    examples: ['redrive jobs', 'redrive jobs 1', 'redrive jobs --match ETIMEDOUT'],
     format: 'record',
-    run: ({ arguments: { queue, n } }, call) =>
-      runBulkOperation(queue, call, (handle, options) =>
-        handle.redrive(typeof n === 'number' ? { ...options, n } : options),
-      ),
+    run: ({ arguments: { queue, n }, flags: { match } }, call) =>
+      runBulkOperation(queue, call, (handle, options) => {
+        const request = typeof n === 'number' ? { ...options, n } : options;
+        return match === undefined ? handle.redrive(request) : redriveMatching(queue, match, request, call);
+      }),
     successText: ({ queue, count }) => `requeued ${pluralize(count, 'dead letter')} in queue ${queue}`,
   }),
   purge: defineCommand({
@@ -401,18 +404,25 @@ export const QUEUE_COMMANDS = {
         kind: 'span',
         help: 'delete only jobs that ended this long ago, or for unfinished jobs with a recorded creation time, were produced this long ago (default: any age)',
       },
+      MATCH_FLAG,
     ],
     effect: 'destroys',
     returns: '{queue, count}',
     help: 'delete the messages in a queue, except those in flight',
     details:
-      'Without a state, deletes ready, delayed, blocked and dead messages. The state `taken` deletes the messages in flight and aborts their handlers.\n`count`: the number of messages that were deleted.',
-    examples: ['purge jobs --yes', 'purge jobs dead --yes', 'purge jobs completed --older-than 7d --yes'],
+      'Without a state, deletes ready, delayed, blocked and dead messages. The state `taken` deletes the messages in flight and aborts their handlers. To see what --match selects, pass it to `peek` or `completed` first. It also erases the job events of the deleted jobs, and without a state or --older-than, the events of earlier jobs that contain the text.\n`count`: the number of messages that were deleted.',
+    examples: [
+      'purge jobs --yes',
+      'purge jobs dead --yes',
+      'purge jobs completed --older-than 7d --yes',
+      'purge jobs --match ada@example.com --yes',
+    ],
     format: 'record',
-    run: ({ arguments: { queue, state }, flags: { 'older-than': older_than_ms = 0 } }, call) =>
-      runBulkOperation(queue, call, (handle, options) =>
-        handle.purge({ ...options, older_than_ms, ...(state !== undefined && { state: state as JobState }) }),
-      ),
+    run: ({ arguments: { queue, state }, flags: { 'older-than': older_than_ms = 0, match } }, call) =>
+      runBulkOperation(queue, call, (handle, options) => {
+        const request = { ...options, older_than_ms, ...(state !== undefined && { state: state as JobState }) };
+        return match === undefined ? handle.purge(request) : purgeMatching(queue, match, request, call);
+      }),
     successText: ({ queue, count }) => `deleted ${pluralize(count, 'message')} from queue ${queue}`,
   }),
   queues: defineCommand({
