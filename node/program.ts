@@ -54,7 +54,7 @@ async function main(args: readonly string[]): Promise<void> {
     credentials = await readCertificates(resolved.config);
     // Check the bootstrap before the log file creates the data directory. With `rejoin`, the check runs later.
     if (!resolved.isCheckOnly && !resolved.config.rejoin) checkBootstrap(resolved);
-    if (resolved.isCheckOnly && isRestoreOnUsedDirectory(resolved.config)) checkOrigin(resolved.config);
+    if (resolved.isCheckOnly && isRestoreOnUsedDirectory(resolved.config)) await checkOrigin(resolved.config);
     if (resolved.isCheckOnly) validateLogDestination(resolved.config.log_file, resolved.config.data);
     else checkSecondCluster(resolved.config);
   } catch (error) {
@@ -250,9 +250,9 @@ async function main(args: readonly string[]): Promise<void> {
       const advertisedAddress = config.advertise || config.listen;
       const shards = options.isShardCountDefault ? undefined : config.shards;
       const restored = await restoreBackup(env, { id, cluster, data, from, advertisedAddress, shards });
-      if (restored === null) checkOrigin(config);
+      if (restored === null) await checkOrigin(config);
       else {
-        recordOrigin(config);
+        recordOrigin(config, restored.fingerprint);
         await tls?.certificate.preferName(restored.tlsName);
         log.event('backup restored', {
           from,

@@ -15,6 +15,8 @@ export const DISK_PROBE_FILE = 'disk-probe';
 export const SECOND_CLUSTER_FILE = 'second-cluster';
 /** Holds the path of the backup from which the node was restored. */
 export const ORIGIN_FILE = 'restored-from';
+/** Holds the fingerprint of the backup from which the node was restored. Release 0.10.0 did not write it. */
+export const FINGERPRINT_FILE = 'restored-fingerprint';
 
 /** A `state` entry is a directory of user data, and an `auxiliary` entry holds none. */
 export type NodeFileKind = 'state' | 'auxiliary';
@@ -36,6 +38,7 @@ const NODE_FILES: Readonly<Record<NodeFileKind, readonly string[]>> = {
     DISK_PROBE_FILE,
     SECOND_CLUSTER_FILE,
     ORIGIN_FILE,
+    FINGERPRINT_FILE,
     'node.log',
     'node.log.old',
     // The directory lock.

@@ -44,6 +44,10 @@ const MAGIC = Buffer.from('CONCORDB');
 export const FORMAT_VERSION = 1;
 const HEADER_BYTES = MAGIC.length + 4;
 const RECORD_HEADER_BYTES = 9;
+/** The length of the `end` record. Its hash distinguishes the backup from every other one. */
+export const END_RECORD_BYTES = RECORD_HEADER_BYTES + 32;
+/** This many bytes from the start of a backup include its `cluster` record. */
+export const HEADER_READ_BYTES = 4096;
 /** No record is larger than a frame, because all backup data arrived in frames. */
 const BODY_BYTES_MAX = LIMITS.frame_bytes_max;
 
@@ -71,9 +75,12 @@ export interface BackupContents {
   readonly missing_chunks: number;
   /** The number of files whose current version lacks a chunk. */
   readonly missing_files: number;
+  readonly half_restored_queues: readonly string[];
+  /** The identity of the cluster that the backup is of, or null if the backup does not identify its cluster. */
+  readonly cluster: string | null;
 }
 
-/** Appended to the name of a backup that lacks files. It is constant, so that repeated failures leave one file. */
+/** Appended to the name of an incomplete backup. It is constant, so that repeated failures leave one file. */
 export const INCOMPLETE_SUFFIX = '.incomplete';
 
 /** The output of a failed `concord-node verify-backup`, and the details of a failed restore. */
@@ -172,22 +179,37 @@ export function decodeClusterRecord({ kind, body }: BackupRecord): {
   return { cluster, shards };
 }
 
+/** True for a cluster's identity, which is its name, `#` and a digest. Backups up to release 0.9.0 have none. */
+export function identifiesCluster(cluster: string): boolean {
+  return cluster.includes('#');
+}
+
+/** Names the cluster of a backup, given the text of its `cluster` record. */
+export function describeCluster(cluster: string): string {
+  return identifiesCluster(cluster) ? `cluster ${cluster}` : 'an unidentified cluster';
+}
+
 /**
- * Protects `file`, whose first 4 KiB are `header`, from a backup of `cluster`. An identity is the cluster's name, `#`
- * and a digest. A file without one passes.
- * @throws ConcordError LOCAL_FILE if the file is a backup of another cluster
+ * Protects `file`, whose first `HEADER_READ_BYTES` are `header`, from a backup of `cluster`. A file that is not a backup passes.
+ * @throws ConcordError LOCAL_FILE if the file is a backup that is not provably of `cluster`
  */
 export function checkSameCluster(file: string, header: Buffer, cluster: string): void {
   const other = readClusterName(header);
-  if (other.includes('#') && other !== cluster)
-    throw new ArchiveError(
-      `${file} is a backup of another cluster (${other}, not ${cluster}), and is unchanged: move that file away, or choose another name`,
-      'No backup was saved. Check that the command selects the cluster that you meant. A restored cluster counts as another cluster.',
-    );
+  if (!hasBackupMagic(header) || (identifiesCluster(other) && other === cluster)) return;
+  const remedy = 'and is unchanged: move that file away, or choose another name';
+  throw identifiesCluster(other)
+    ? new ArchiveError(
+        `${file} is a backup of another cluster (${other}, not ${cluster}), ${remedy}`,
+        'No backup was saved. Check that the command selects the cluster that you meant. A restored cluster counts as another cluster.',
+      )
+    : new ArchiveError(
+        `${file} is a backup that may be of another cluster, ${remedy}`,
+        'No backup was saved. The file does not identify its cluster: it is corrupt, or from release 0.9.0 or earlier.',
+      );
 }
 
 /** Returns '' unless `header` is the start of a backup with a readable first record. */
-function readClusterName(header: Buffer): string {
+export function readClusterName(header: Buffer): string {
   if (!hasBackupMagic(header)) return '';
   try {
     const record = header.subarray(HEADER_BYTES);

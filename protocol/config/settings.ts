@@ -159,7 +159,8 @@ export const SETTINGS = {
     kind: 'path',
     default: '',
     part: 'new clusters',
-    meaning: 'backup file to restore as a new single-node cluster; later starts accept only the same path',
+    meaning:
+      'backup file to restore as a new single-node cluster; later starts accept only the same path, with that backup or one of the new cluster',
   },
   replace_ms: {
     kind: 'number',

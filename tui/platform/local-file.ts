@@ -22,7 +22,7 @@ export interface LocalDestination {
 }
 
 /** Returns the number of the descriptor that `file` names, as opened by `5> all.log` or `>(gzip > a.gz)`. */
-function parseDescriptorPath(file: string | undefined): number | undefined {
+export function parseDescriptorPath(file: string | undefined): number | undefined {
   const [, digits] = /^\/dev\/fd\/(\d+)$/.exec(file === '/dev/stderr' ? '/dev/fd/2' : (file ?? '')) ?? [];
   return digits === undefined ? undefined : Number(digits);
 }

@@ -2,7 +2,7 @@
 import { open } from 'node:fs/promises';
 import type { Readable } from 'node:stream';
 import { constants, gunzipSync } from 'node:zlib';
-import { checkSameCluster, hasBackupMagic } from '../../protocol/backup/backup-format.js';
+import { checkSameCluster, HEADER_READ_BYTES, hasBackupMagic } from '../../protocol/backup/backup-format.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { describeSystemError } from '../../protocol/platform/system-error.js';
 import { type LocalDestination, saveToDestination } from './local-file.js';
@@ -30,7 +30,7 @@ export const RECORDING_FILE: FileKind = {
 interface PrivateFileOptions {
   readonly kind: FileKind;
   readonly force: boolean;
-  /** The identity of the cluster that a backup is of. Not even `force` replaces a backup of another cluster. */
+  /** The identity of the cluster that a backup is of. Not even `force` replaces a backup that may be of another. */
   readonly cluster?: string;
   /** The advice in the error if the existing file is of another kind. Default: rename, or pass `--force`. */
   readonly advice?: string;
@@ -38,8 +38,6 @@ interface PrivateFileOptions {
   /** Runs when the data is complete, and returns a path in the destination's directory. Default: the destination. */
   choosePath?(): string;
 }
-
-const HEADER_READ_BYTES = 4096;
 
 /** Writes the stream to a file with mode 0600. @throws ConcordError LOCAL_FILE, CANCELLED, or the stream's error */
 export async function savePrivateFile(

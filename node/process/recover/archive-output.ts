@@ -7,15 +7,19 @@ import { basename, dirname, join, relative, sep } from 'node:path';
 import type { Writable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { isatty } from 'node:tty';
-import { checkSameCluster, hasBackupMagic, INCOMPLETE_SUFFIX } from '../../../protocol/backup/backup-format.js';
+import { prepareDescriptor } from '../../../protocol/backup/backup-descriptor.js';
+import {
+  checkSameCluster,
+  HEADER_READ_BYTES,
+  hasBackupMagic,
+  INCOMPLETE_SUFFIX,
+} from '../../../protocol/backup/backup-format.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import { syncSavedFile } from '../../../protocol/platform/durable-directory.js';
 import { isStandardOutput } from '../../../protocol/platform/standard-paths.js';
 import { describeSystemError } from '../../../protocol/platform/system-error.js';
 import { identityPath } from '../../storage/identity.js';
 import { usageError } from '../startup/load-identity.js';
-
-const HEADER_READ_BYTES = 4096;
 
 export class ArchiveOutput {
   readonly isStandardOutput: boolean;
@@ -41,6 +45,7 @@ export class ArchiveOutput {
   /** @throws ConcordError USAGE if the output is a terminal, an existing non-backup file or in a data directory */
   async check(dataDirectories: readonly string[]): Promise<void> {
     if (this.isStandardOutput && isatty(1)) throw terminalError();
+    if (this.isStandardOutput) prepareDescriptor(1, 'standard output');
     const scratch = realpathSync(this.scratchParent);
     const isInside = (directory: string) => relative(realpathSync(directory), scratch).split(sep)[0] !== '..';
     const enclosing = dataDirectories.find((directory) => existsSync(identityPath(directory)) && isInside(directory));
@@ -53,7 +58,7 @@ export class ArchiveOutput {
   /**
    * `scratch` must be a directory in `scratchParent`. `isIncomplete` is called after the archive's last piece. Returns
    * the path of an incomplete archive that was set aside to keep an existing backup, and otherwise null.
-   * @throws ConcordError LOCAL_FILE, also if the file to replace is a backup of another cluster than `cluster`
+   * @throws ConcordError LOCAL_FILE, also if the file to replace may be a backup of another cluster than `cluster`
    */
   async write(
     archive: AsyncIterable<Buffer>,
@@ -68,7 +73,7 @@ export class ArchiveOutput {
       const isSetAside = isIncomplete() && (await classifyFile(this.file)) !== 'empty';
       const path = isSetAside ? this.file + INCOMPLETE_SUFFIX : this.file;
       if (isSetAside && (await classifyFile(path)) === 'other')
-        throw usageError(`the backup lacks files, and ${path} exists and is not a backup: choose another --output`);
+        throw usageError(`the backup is incomplete, and ${path} exists and is not a backup: choose another --output`);
       checkSameCluster(path, await readHeader(path), cluster);
       await rename(partialPath, path);
       syncSavedFile(path);

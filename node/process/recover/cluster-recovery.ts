@@ -2,6 +2,7 @@
 
 import { ChunkCollector, type MissingContents } from '../../../protocol/backup/backup-chunks.js';
 import { BackupWriter, RECORD_KIND } from '../../../protocol/backup/backup-format.js';
+import type { BackupGaps } from '../../../protocol/backup/backup-gaps.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
@@ -11,6 +12,7 @@ import type { LogPosition } from '../../engine/service.js';
 import type { Environment } from '../../environment/environment.js';
 import type { Configuration } from '../../raft/types.js';
 import { listFileRoots } from '../../replication/checkpoints/backup-exporter.js';
+import { collectHalfRestoredQueues } from '../../replication/checkpoints/half-restored-queues.js';
 import { errorText, isConfinedToReplica } from '../../replication/replicas/stop.js';
 import { SnapshotChunker } from '../../replication/snapshots/chunks.js';
 import { ClusterMap } from '../../services/cluster/cluster-map.js';
@@ -44,6 +46,7 @@ export class ClusterRecovery {
   /** The replayed Raft groups, starting with the coordination group `c`. */
   readonly groups: ReplayedGroup[] = [];
   readonly missingShards: string[] = [];
+  readonly #halfRestoredQueues: string[] = [];
   readonly #env: Environment;
   readonly #options: ClusterRecoveryOptions;
   readonly #survivors: SurvivingNode[] = [];
@@ -58,6 +61,12 @@ export class ClusterRecovery {
   /** The file contents of which no surviving node has an intact copy. Valid once the archive is written. */
   get missing(): MissingContents {
     return this.#collector.missing;
+  }
+
+  /** Valid once the archive is written. */
+  get gaps(): BackupGaps {
+    const halfRestoredQueues = this.#halfRestoredQueues.toSorted();
+    return { missingShards: this.missingShards, halfRestoredQueues, missingFiles: this.missing.files };
   }
 
   /** The identity of the cluster to which the directories belong. Valid after `prepare`. */
@@ -105,7 +114,8 @@ export class ClusterRecovery {
     for (const shard of this.missingShards) yield writer.addMissingShard(shard);
     for (const { group, survivor, metadata } of [...shards, coordination]) {
       yield writer.add(RECORD_KIND.group, encode([group, encodeCheckpointMetadata(metadata)]));
-      const chunks = new SnapshotChunker(withoutRemovedBodies(survivor.scratchStore.read(metadata.space, null)));
+      const reader = withoutRemovedBodies(survivor.scratchStore.read(metadata.space, null));
+      const chunks = new SnapshotChunker(collectHalfRestoredQueues(reader, this.#halfRestoredQueues));
       try {
         for (let rows = chunks.next(); rows !== null; rows = chunks.next()) yield writer.add(RECORD_KIND.rows, rows);
       } finally {

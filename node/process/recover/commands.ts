@@ -7,6 +7,7 @@ import { promisify } from 'node:util';
 import { Command } from 'commander';
 import { describeMissingFiles } from '../../../protocol/backup/backup-chunks.js';
 import type { RestoreFailure } from '../../../protocol/backup/backup-format.js';
+import { describeGaps, isIncomplete } from '../../../protocol/backup/backup-gaps.js';
 import type { ExportMessage } from '../../../protocol/backup/export-stream.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import { ConcordError } from '../../../protocol/errors.js';
@@ -56,7 +57,7 @@ async function recoverCluster(args: readonly string[]): Promise<void> {
   let setAsidePath: string | null;
   try {
     await recovery.prepare();
-    setAsidePath = await output.write(recovery.archive(), recovery.cluster, scratch, () => recovery.missing.files > 0);
+    setAsidePath = await output.write(recovery.archive(), recovery.cluster, scratch, () => isIncomplete(recovery.gaps));
   } catch (error) {
     if (!isOutOfSpace(error as FileError)) throw error;
     throw new ConcordError(
@@ -72,7 +73,7 @@ async function recoverCluster(args: readonly string[]): Promise<void> {
   if (setAsidePath !== null)
     throw new ConcordError(
       'NO_COPY',
-      `the new backup lacks ${describeMissingFiles(recovery.missing.files)}, so it was saved as ${setAsidePath}, and the existing backup ${path} is unchanged: choose which of them to restore`,
+      `the new backup ${describeGaps(recovery.gaps).join('; it ')}. It was saved as ${setAsidePath}, and the existing backup ${path} is unchanged: choose which of them to restore`,
     );
 }
 
@@ -146,7 +147,7 @@ function createScratchDirectory(parent: string): string {
 }
 
 /** `file` is the backup's path as the operator typed it, or null if the backup was written to a stream. */
-function formatReport({ groups, missingShards, missing }: ClusterRecovery, file: string | null): string {
+function formatReport({ groups, missingShards, missing, gaps }: ClusterRecovery, file: string | null): string {
   const lines = [`Recovered ${groups.length} of ${groups.length + missingShards.length} Raft groups:`];
   for (const survivor of new Set(groups.map((recovered) => recovered.survivor))) {
     const used = groups.filter((recovered) => recovered.survivor === survivor);
@@ -155,6 +156,8 @@ function formatReport({ groups, missingShards, missing }: ClusterRecovery, file:
   }
   if (missingShards.length > 0)
     lines.push(`Shards with no surviving replica, which will be empty: ${missingShards.join(' ')}`);
+  if (gaps.halfRestoredQueues.length > 0)
+    lines.push(`Queues that are half-restored, and lack jobs: ${gaps.halfRestoredQueues.join(' ')}`);
   if (missing.chunks.size > 0) lines.push(`File chunks that no directory has: ${missing.chunks.size}.`);
   if (missing.files > 0)
     lines.push(

@@ -1,7 +1,7 @@
 /** Verifies a backup by restoring it into a scratch directory and loading the result as a node would. */
 
 import { findMissingContents, type MissingContents } from '../../../protocol/backup/backup-chunks.js';
-import type { BackupContents } from '../../../protocol/backup/backup-format.js';
+import { type BackupContents, identifiesCluster } from '../../../protocol/backup/backup-format.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
 import type { Environment } from '../../environment/environment.js';
@@ -16,7 +16,8 @@ import { type RestoreResult, restoreBackup } from '../startup/restore-backup.js'
 import { ChunkReader } from './chunk-reader.js';
 
 export async function restoreToScratch(env: Environment, from: string, data: string): Promise<RestoreResult> {
-  const result = await restoreBackup(env, { id: 'n1', cluster: 'trial', advertisedAddress: '127.0.0.1:1', data, from });
+  const node = { id: 'n1', cluster: 'trial', advertisedAddress: '127.0.0.1:1' };
+  const result = await restoreBackup(env, { ...node, data, from, isScratch: true });
   if (result === null) throw new ConcordError('LOCAL_FILE', `${data} is not empty`);
   return result;
 }
@@ -53,6 +54,8 @@ export async function trialRestore(env: Environment, from: string, data: string)
       missing_shards: result.missingShards,
       missing_chunks: missing.chunks.size,
       missing_files: missing.files,
+      half_restored_queues: result.halfRestoredQueues,
+      cluster: identifiesCluster(result.cluster) ? result.cluster : null,
     };
   } finally {
     await new Promise<void>((resolve) => store.close(resolve));

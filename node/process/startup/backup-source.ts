@@ -7,6 +7,7 @@ import { type FileHandle, open, unlink } from 'node:fs/promises';
 import {
   ArchiveError,
   type BackupRecord,
+  END_RECORD_BYTES,
   type RestoreFailure,
   readBackupRecords,
 } from '../../../protocol/backup/backup-format.js';
@@ -23,6 +24,7 @@ export class BackupSource {
   bytes = 0;
   /** The SHA-256 of the backup in hexadecimal, valid once it has been read to the end. */
   sha256 = '';
+  #tail: Buffer = Buffer.alloc(0);
   readonly #path: string;
   readonly #spoolDirectory: string;
   /** The backup itself if it is a regular file, and otherwise its temporary copy. Null until it is first read. */
@@ -32,6 +34,11 @@ export class BackupSource {
     this.displayName = path === '-' ? 'standard input' : path;
     this.#path = path;
     this.#spoolDirectory = spoolDirectory;
+  }
+
+  /** The backup's `end` record in hexadecimal, valid once the backup has been read to the end. */
+  get fingerprint(): string {
+    return this.#tail.toString('hex');
   }
 
   /** Reads the backup from its start. Calls must not overlap. @throws ConcordError LOCAL_FILE */
@@ -64,6 +71,7 @@ export class BackupSource {
       : readFileBuffers(this.#seekableFile, 0)) {
       this.bytes += buffer.length;
       hash?.update(buffer);
+      this.#tail = Buffer.concat([this.#tail, buffer.subarray(-END_RECORD_BYTES)]).subarray(-END_RECORD_BYTES);
       yield buffer;
     }
     this.sha256 = hash?.digest('hex') ?? this.sha256;

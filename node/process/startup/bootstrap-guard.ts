@@ -3,14 +3,27 @@
  * cluster with several initial members. A node that bootstraps alone needs no consent, so the evidence of its first
  * start must be outside the data directory.
  */
-import { appendFileSync, existsSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import {
+  appendFileSync,
+  closeSync,
+  existsSync,
+  fstatSync,
+  openSync,
+  readFileSync,
+  readSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
+import { END_RECORD_BYTES, HEADER_READ_BYTES, readClusterName } from '../../../protocol/backup/backup-format.js';
 import { ConcordError } from '../../../protocol/errors.js';
+import { realFileSystem } from '../../environment/real-file-system.js';
 import { StorageError } from '../../storage/errors.js';
-import { identityPath } from '../../storage/identity.js';
-import { ORIGIN_FILE } from '../../storage/node-files.js';
+import { type Identity, identityPath, readIdentity } from '../../storage/identity.js';
+import { FINGERPRINT_FILE, ORIGIN_FILE } from '../../storage/node-files.js';
 import type { NodeConfig, ResolvedConfig } from '../config/config.js';
 import { MissingDataError } from '../config/exit-codes.js';
+import { fromCallback } from './join.js';
 
 /** The header of a settings file from `concord-node setup`. Release 0.2.0 wrote it without `bootstrap: false`. */
 export const SETUP_HEADER = '# Written by `concord-node setup`.';
@@ -75,7 +88,8 @@ export function explainLostData(error: Error, location: NodeIdAndDirectory & Pic
 }
 
 /** Records in the data directory which backup it came from, because the backup's own folder can be read-only. */
-export function recordOrigin({ data, from }: Pick<NodeConfig, 'data' | 'from'>): void {
+export function recordOrigin({ data, from }: Pick<NodeConfig, 'data' | 'from'>, fingerprint: string): void {
+  writeFileSync(join(data, FINGERPRINT_FILE), fingerprint, { flush: true });
   // The next start with a pipe brings new data, so it is no restart.
   if (isRegularFile(from)) writeFileSync(join(data, ORIGIN_FILE), from, { flush: true });
 }
@@ -86,12 +100,44 @@ export function isRestoreOnUsedDirectory({ data, from, rejoin }: NodeConfig): bo
 }
 
 /** @throws ConcordError BAD_CONFIG unless the existing node was restored from `from`, which makes this a restart */
-export function checkOrigin(config: NodeIdAndDirectory & Pick<NodeConfig, 'from'>): void {
-  if (readIfPossible(join(config.data, ORIGIN_FILE)) === config.from || wasRestored(config)) return;
+export async function checkOrigin(config: NodeIdAndDirectory & Pick<NodeConfig, 'from'>): Promise<void> {
+  const { data, from } = config;
+  const isSamePath = readIfPossible(join(data, ORIGIN_FILE)) === from || wasRestored(config);
+  if (isSamePath && !(await isArchiveReplaced(data, from))) return;
+  const origin = isSamePath ? ', which was restored from another backup at that path' : '';
   throw new ConcordError(
     'BAD_CONFIG',
-    `${config.from} was not restored, because ${config.data} already holds a node. To restore it, stop all nodes, and start this one with a new, empty data directory. To start the existing node, replace --from with --join and the address of any member`,
+    `${from} was not restored, because ${data} already holds a node${origin}. To restore it, stop all nodes, and start this one with a new, empty data directory. To start the existing node, replace --from with --join and the address of any member`,
   );
+}
+
+/** True if `from` is known to be neither the backup that was restored, nor a later backup of the restored cluster. */
+async function isArchiveReplaced(data: string, from: string): Promise<boolean> {
+  const fingerprint = readIfPossible(join(data, FINGERPRINT_FILE));
+  const ends = fingerprint === '' ? null : readFileEnds(from);
+  if (ends === null || ends.tail.toString('hex') === fingerprint) return false;
+  const identity = await fromCallback<Identity | null>((done) => readIdentity(realFileSystem, data, done));
+  return readClusterName(ends.header) !== identity?.cluster;
+}
+
+/** Reads only the ends, because a backup can be very large. Returns null unless the path is a readable regular file. */
+function readFileEnds(path: string): { readonly header: Buffer; readonly tail: Buffer } | null {
+  try {
+    if (!isRegularFile(path)) return null;
+    const fd = openSync(path, 'r');
+    const read = (length: number, position: number) => {
+      const buffer = Buffer.alloc(length);
+      return buffer.subarray(0, readSync(fd, buffer, 0, length, Math.max(0, position)));
+    };
+    try {
+      const tail = read(END_RECORD_BYTES, fstatSync(fd).size - END_RECORD_BYTES);
+      return { header: read(HEADER_READ_BYTES, 0), tail };
+    } finally {
+      closeSync(fd);
+    }
+  } catch {
+    return null;
+  }
 }
 
 /** Records next to the backup that a node has started with it, so a lost disk cannot restore it. False if that fails. */

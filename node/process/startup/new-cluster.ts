@@ -1,9 +1,11 @@
 /**
  * Pure transformations of a Raft group's state for a new cluster that starts from a backup. The old cluster and its
  * clients may still be running, and nothing that they remember must be valid here. All numbers that clients see
- * therefore jump far past any that the old cluster can have issued since the backup.
+ * therefore jump far past any that the old cluster can have issued since the backup, and past those of earlier
+ * restores.
  */
 
+import { RESTORE_COUNTER_OFFSET, raiseCounter } from '../../../protocol/backup/counter-level.js';
 import { decode, encode } from '../../../protocol/encoding/codec.js';
 import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
 import { LEASE_SESSION } from '../../../protocol/schema/services/locks.js';
@@ -21,8 +23,7 @@ import { HOLD_KEY, HOLD_ROW, LOCK_ROW } from '../../services/locks/row-formats.j
 import { SESSION_ROW } from '../../services/sessions/sessions.js';
 import type { CheckpointMetadata } from '../../storage/checkpoint-metadata.js';
 
-/** A restore adds this to log indexes and counters. At 50,000 per second, the old cluster would need about 250 days. */
-export const RESTORE_COUNTER_OFFSET = 2 ** 40;
+export { RESTORE_COUNTER_OFFSET };
 
 export interface RestoredCluster {
   /** The cluster's name, including its digest. */
@@ -32,6 +33,8 @@ export interface RestoredCluster {
   readonly incarnation: string;
   /** The number of shards, if it differs from the backup's. */
   readonly shards?: number | undefined;
+  /** The result of `counterLevelAt`. With the default of 0, each counter jumps by `RESTORE_COUNTER_OFFSET`. */
+  readonly level?: number;
   /** The lowest valid fencing token: the new checkpoint index of group `c`, which exceeds every old token. */
   readonly lowestToken: number;
 }
@@ -42,13 +45,13 @@ type RowTransform = (key: Buffer, value: Buffer) => EncodedRow | null;
 
 export function newCheckpointMetadata(
   metadata: CheckpointMetadata,
-  { node }: RestoredCluster,
+  { node, level = 0 }: RestoredCluster,
   space: number,
 ): CheckpointMetadata {
   return {
     ...metadata,
     space,
-    index: metadata.index + RESTORE_COUNTER_OFFSET,
+    index: raiseCounter(metadata.index, level),
     configuration: { voters: [node], outgoing: [], learners: [] },
     // A restore writes a `floor` row (the minimum for new IDs and versions), which needs the newest row version.
     rows: ROWS_VERSION.newest,
@@ -58,7 +61,7 @@ export function newCheckpointMetadata(
 /** Default rows that are written before the backup's rows, which can overwrite them. */
 export function* initialRows(
   group: string,
-  { node, address, incarnation, lowestToken, shards = 0 }: RestoredCluster,
+  { node, address, incarnation, level = 0, lowestToken, shards = 0 }: RestoredCluster,
 ): IterableIterator<EncodedRow> {
   if (group === COORDINATION_GROUP) {
     const member = { id: node, address, incarnation, state: 'member', since: RESTORE_COUNTER_OFFSET } as const;
@@ -67,10 +70,10 @@ export function* initialRows(
       const placement = { group: shard, replicas: [node], leader: '', epoch: 1, settled: true };
       yield tableRow('cluster.shards', stringKey.encode(shard), encode(PLACEMENT_ROW.pack(placement)));
     }
-    yield tableRow('files.changes', stringKey.encode('last'), encode(RESTORE_COUNTER_OFFSET));
+    yield tableRow('files.changes', stringKey.encode('last'), encode(raiseCounter(0, level)));
     return;
   }
-  yield tableRow('floor', stringKey.encode('floor'), encode(RESTORE_COUNTER_OFFSET));
+  yield tableRow('floor', stringKey.encode('floor'), encode(raiseCounter(0, level)));
   yield tableRow('fences.numbers', stringKey.encode('floor'), encode(lowestToken));
 }
 
@@ -83,14 +86,20 @@ export function* emptyShardRows({ lowestToken }: RestoredCluster): IterableItera
   yield tableRow('fences.numbers', stringKey.encode('floor'), encode(lowestToken));
 }
 
-/** Returns a function that adapts a backup's row to the new cluster, or drops it. `index` is the checkpoint index. */
+/**
+ * Returns a function that adapts a backup's row to the new cluster, or drops it. `index` is the Raft group's checkpoint
+ * index in the new cluster, and `backupIndex` that in the backup.
+ */
 export function createRowTransform(
   cluster: RestoredCluster,
   index: number,
+  backupIndex = index - RESTORE_COUNTER_OFFSET,
 ): (key: Buffer, value: Buffer) => EncodedRow | null {
-  const { node, lowestToken } = cluster;
-  const jumpByName = mapRowValue(stringKey, numberRow, (number) => number + RESTORE_COUNTER_OFFSET);
-  const jumpByNumber = mapRowValue(numberKey, numberRow, (number) => number + RESTORE_COUNTER_OFFSET);
+  const { node, level = 0, lowestToken } = cluster;
+  const raise = (counter: number) => raiseCounter(counter, level);
+  // File versions must stay distinct and in order, so they all move by the same distance.
+  const shift = (version: number) => version + (index - backupIndex);
+  const raiseLastVersion = mapRowValue(stringKey, numberRow, (last) => Math.max(shift(last), raise(last)));
   const transforms: Readonly<Record<string, RowTransform>> = {
     cluster: mapRowValue(stringKey, CLUSTER_INFO_ROW, (facts) => ({
       ...facts,
@@ -119,18 +128,18 @@ export function createRowTransform(
     'fences.numbers': mapRowValue(stringKey, numberRow, () => lowestToken),
     'fences.exempt': () => null,
     files: mapRowValue(stringKey, FILE_ROW, ({ versions, deletionNumber, ...dates }) => ({
-      versions: versions.map((row) => ({ ...row, number: row.number + RESTORE_COUNTER_OFFSET, nodes: node })),
-      deletionNumber: deletionNumber === 0 ? 0 : deletionNumber + RESTORE_COUNTER_OFFSET,
+      versions: versions.map((row) => ({ ...row, number: shift(row.number), nodes: node })),
+      deletionNumber: deletionNumber === 0 ? 0 : shift(deletionNumber),
       ...dates,
     })),
     // The table's other rows are times, which continue in the new cluster.
-    'files.changes': (key, value) => (stringKey.decode(key) === 'last' ? jumpByName(key, value) : [key, value]),
-    'files.descriptions': (key, value) => [numberKey.encode(numberKey.decode(key) + RESTORE_COUNTER_OFFSET), value],
+    'files.changes': (key, value) => (stringKey.decode(key) === 'last' ? raiseLastVersion(key, value) : [key, value]),
+    'files.descriptions': (key, value) => [numberKey.encode(shift(numberKey.decode(key))), value],
     'files.holders': () => null,
-    floor: jumpByName,
-    'queues.ids': jumpByNumber,
-    'cache.versions': mapRowValue(numberKey, VERSION_ROW, (version) => version + RESTORE_COUNTER_OFFSET),
-    'cache.keys': mapRowValue(stringKey, KEY_ROW, (row) => ({ ...row, version: row.version + RESTORE_COUNTER_OFFSET })),
+    floor: mapRowValue(stringKey, numberRow, raise),
+    'queues.ids': mapRowValue(numberKey, numberRow, raise),
+    'cache.versions': mapRowValue(numberKey, VERSION_ROW, raise),
+    'cache.keys': mapRowValue(stringKey, KEY_ROW, (row) => ({ ...row, version: raise(row.version) })),
     // Without a backup replica, the end of the old owner's session is no loss. The jump covers its unflushed versions.
     'cache.lines': mapRowValue(stringKey, LINE_ROW, (line) => (line.isOrphaned ? line : { ...line, backup: 0 })),
     'cache.losses': () => null,

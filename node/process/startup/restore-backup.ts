@@ -1,6 +1,6 @@
 /** Starts a new single-node cluster from a backup. The identity is written last, so a partial restore is never used. */
 import { dirname } from 'node:path';
-import { describeMissingFiles, findMissingContents } from '../../../protocol/backup/backup-chunks.js';
+import { findMissingContents } from '../../../protocol/backup/backup-chunks.js';
 import {
   type BackupRecord,
   decodeClusterRecord,
@@ -9,6 +9,8 @@ import {
   decodeTlsName,
   RECORD_KIND,
 } from '../../../protocol/backup/backup-format.js';
+import { type BackupGaps, describeGaps } from '../../../protocol/backup/backup-gaps.js';
+import { counterLevelAt, raiseCounter } from '../../../protocol/backup/counter-level.js';
 import { decode } from '../../../protocol/encoding/codec.js';
 import { bytes, text, tuple } from '../../../protocol/encoding/fields.js';
 import { ConcordError } from '../../../protocol/errors.js';
@@ -26,6 +28,7 @@ import { ChunkStore } from '../../files/chunk-store.js';
 import { hashChunk } from '../../files/chunks.js';
 import { Bootstrap } from '../../network/bootstrap.js';
 import { listFileRoots } from '../../replication/checkpoints/backup-exporter.js';
+import { halfRestoredQueueOf } from '../../replication/checkpoints/half-restored-queues.js';
 import { describeEntryBatch, type RecoveredEntryBatch } from '../../replication/groups/create-raft-group.js';
 import { RowAssembler } from '../../replication/snapshots/chunks.js';
 import { hashToString } from '../../services/files/rows.js';
@@ -46,7 +49,6 @@ import {
   emptyShardRows,
   initialRows,
   newCheckpointMetadata,
-  RESTORE_COUNTER_OFFSET,
   type RestoredCluster,
 } from './new-cluster.js';
 import { discardRestore, markRestoring, requireRestorable, unmarkRestoring } from './restore-marker.js';
@@ -68,34 +70,36 @@ export interface RestoreOptions {
   readonly from: string;
   /** The number of shards of the new cluster, a multiple of the backup's. Default: the backup's. */
   readonly shards?: number | undefined;
+  /** True for a copy that is only read. Its counters are exactly `RESTORE_COUNTER_OFFSET` above the backup's. */
+  readonly isScratch?: boolean;
 }
 
-export interface RestoreResult {
+export interface RestoreResult extends BackupGaps {
+  /** The identity of the backed-up cluster, if `identifiesCluster` is true for it. */
+  readonly cluster: string;
   /** The names of all restored users, including any that were removed after the backup. */
   readonly users: readonly string[];
-  /** Shards that are missing from the backup. They are empty in the new cluster. */
-  readonly missingShards: readonly string[];
-  /** The number of files whose contents are missing from the backup. They are unreadable in the new cluster. */
-  readonly missingFiles: number;
   /** When the backup began, in ms since 1970, or null if it has no timestamp. */
   readonly date: number | null;
   /** The name that the secrets of the restored users expect in a certificate, or '' if the backup has none. */
   readonly tlsName: string;
   readonly bytes: number;
   readonly sha256: string;
+  /** The backup's `end` record in hexadecimal, by which a later start recognizes the file. */
+  readonly fingerprint: string;
 }
 
-/** Describes a completed restore for the operator, including missing shards, missing files and restored users. */
-export function describeRestore({ users, missingShards, missingFiles }: RestoreResult): string {
+/** Describes a completed restore for the operator, including the restored users and what the backup lacks. */
+export function describeRestore(result: RestoreResult): string {
+  const { users, missingFiles, halfRestoredQueues } = result;
   const usersText =
     users.length === 0 ? '' : `; restored users, including any that were removed after the backup: ${users.join(', ')}`;
-  const missingText =
-    missingShards.length === 0 ? '' : `; shards missing from the backup, and now empty: ${missingShards.join(', ')}`;
-  const warning =
-    missingFiles === 0
-      ? ''
-      : `\nwarning: the backup is incomplete: it lacks ${describeMissingFiles(missingFiles)}. Run \`concord lost\` to list the unreadable files, and upload them again or remove them`;
-  return `the backup was restored as a new single-node cluster${missingText}${usersText}${warning}`;
+  const lines = describeGaps(result).map((gap) => `warning: the backup is incomplete: it ${gap}`);
+  if (halfRestoredQueues.length > 0)
+    lines.push('Repeat the `concord restore` of those queues, with the backup that it had begun with');
+  if (missingFiles > 0)
+    lines.push('Run `concord lost` to list the unreadable files, and upload them again or remove them');
+  return [`the backup was restored as a new single-node cluster${usersText}`, ...lines].join('\n');
 }
 
 /**
@@ -117,15 +121,16 @@ export async function restoreBackup(env: Environment, options: RestoreOptions): 
     await markRestoring(files, data);
     const identity = bootstrapIdentity(env, options, shardCount);
     const { cluster, node, incarnation } = identity;
-    const lowestToken = summary.coordination.index + RESTORE_COUNTER_OFFSET;
+    const level = options.isScratch ? 0 : counterLevelAt(env.wall());
+    const lowestToken = raiseCounter(summary.coordination.index, level);
     const shards = shardCount === summary.shards ? undefined : shardCount;
-    const newCluster = { cluster, node, incarnation, address: options.advertisedAddress, lowestToken, shards };
-    const users: string[] = [];
+    const newCluster = { cluster, node, incarnation, address: options.advertisedAddress, level, lowestToken, shards };
+    const names: RestoredNames = { users: [], halfRestoredQueues: [] };
     let contents: RestoredContents;
     try {
       // The caller may have created the data directory without syncing its name.
       await fromCallback<void>((done) => files.syncDirectory(dirname(data), done));
-      contents = await writeBackupContents(env, data, source, summary, newCluster, users);
+      contents = await writeBackupContents(env, data, source, summary, newCluster, names);
       await createLog(env, data, contents.checkpoints);
       await unmarkRestoring(files, data);
     } catch (error) {
@@ -144,27 +149,29 @@ export async function restoreBackup(env: Environment, options: RestoreOptions): 
     const missingShards = shardGroupNames(shardCount).filter((_, shard) =>
       summary.missingShards.includes(shardGroupName(shard % summary.shards)),
     );
-    return { users, missingShards, missingFiles, date, tlsName, bytes: source.bytes, sha256: source.sha256 };
+    const gaps = { missingShards, missingFiles, halfRestoredQueues: names.halfRestoredQueues.toSorted() };
+    const archive = { bytes: source.bytes, sha256: source.sha256, fingerprint: source.fingerprint };
+    return { cluster: summary.cluster, users: names.users, date, tlsName, ...gaps, ...archive };
   } finally {
     await source.close();
   }
 }
 
-interface BackupSummary extends Pick<RestoreResult, 'missingShards' | 'date' | 'tlsName'> {
+interface BackupSummary extends Pick<RestoreResult, 'cluster' | 'missingShards' | 'date' | 'tlsName'> {
   readonly shards: number;
   readonly coordination: CheckpointMetadata;
 }
 
 /** Reads the whole backup before anything is written. @throws ConcordError LOCAL_FILE */
 async function verifyArchive(source: BackupSource): Promise<BackupSummary> {
-  let shards: number | undefined;
+  let header: ReturnType<typeof decodeClusterRecord> | undefined;
   let date: number | null = null;
   let tlsName = '';
   let lastGroup: ReturnType<typeof decodeGroupRecord> | undefined;
   const groups: string[] = [];
   const missingShards: string[] = [];
   for await (const record of source.records()) {
-    shards ??= decodeClusterRecord(record).shards;
+    header ??= decodeClusterRecord(record);
     if (record.kind === RECORD_KIND.date) date = decodeStartTimeMs(record);
     if (record.kind === RECORD_KIND.tlsName) tlsName = decodeTlsName(record);
     if (record.kind === RECORD_KIND.missing) missingShards.push(decodeMissingShard(record));
@@ -173,14 +180,15 @@ async function verifyArchive(source: BackupSource): Promise<BackupSummary> {
     groups.push(lastGroup.group);
   }
   const present = [...groups, ...missingShards];
-  const expected = allGroupNames(shards ?? 0);
+  const { cluster = '', shards = 0 } = header ?? {};
+  const expected = allGroupNames(shards);
   if (
     lastGroup?.group !== COORDINATION_GROUP ||
     present.length !== expected.length ||
     !expected.every((group) => present.includes(group))
   )
     throw source.createError('the backup is incomplete: some Raft groups are missing', { cause: 'archive' });
-  return { shards: shards ?? 0, coordination: lastGroup.metadata, missingShards, date, tlsName };
+  return { cluster, shards, coordination: lastGroup.metadata, missingShards, date, tlsName };
 }
 
 /** Returns the identity of a node that has just bootstrapped a single-node cluster. */
@@ -194,16 +202,22 @@ interface RestoredContents extends Pick<RestoreResult, 'missingFiles'> {
   readonly checkpoints: ReadonlyMap<string, CheckpointMetadata>;
 }
 
-/** Writes the rows and file chunks, and adds user names to `users`. */
+interface RestoredNames {
+  readonly users: string[];
+  readonly halfRestoredQueues: string[];
+}
+
+/** Writes the rows and file chunks, and adds the names that the rows contain to `names`. */
 async function writeBackupContents(
   env: Environment,
   data: string,
   source: BackupSource,
   { coordination, missingShards, shards }: BackupSummary,
   cluster: RestoredCluster,
-  users: string[],
+  names: RestoredNames,
 ): Promise<RestoredContents> {
   const checkpoints = new Map<string, CheckpointMetadata>();
+  const backupIndexes = new Map<string, number>();
   const store = await fromCallbackNonNull<StateStore>((done) => env.stores.open(`${data}/base`, done));
   const chunks = new ChunkStore(env.files, `${data}/files`, env.scheduler);
   const writes = new Set<Promise<void>>();
@@ -219,13 +233,14 @@ async function writeBackupContents(
         const { group: name, metadata: oldMetadata } = decodeGroupRecord(record);
         const metadata = newCheckpointMetadata(oldMetadata, cluster, checkpoints.size + 1);
         checkpoints.set(name, metadata);
+        backupIndexes.set(name, oldMetadata.index);
         group = new RestoredGroupWriter(
           env.scheduler,
           store,
           name,
           metadata,
-          cluster,
-          users,
+          createRowTransform(cluster, metadata.index, oldMetadata.index),
+          names,
           initialRows(name, cluster),
         );
       }
@@ -251,14 +266,15 @@ async function writeBackupContents(
         store,
         shard,
         metadata,
-        cluster,
-        users,
+        () => null,
+        names,
         emptyShardRows(cluster),
       ).end();
     }
     if (cluster.shards !== undefined) {
       const splitter = new ShardSplitter(env, store, checkpoints, shards, cluster.shards);
-      for (let shard = 0; shard < shards; shard++) await splitter.split(shard);
+      for (let shard = 0; shard < shards; shard++)
+        await splitter.split(shard, backupIndexes.get(shardGroupName(shard)) ?? coordination.index);
     }
     const { space } = checkpoints.get(COORDINATION_GROUP) as CheckpointMetadata;
     return { checkpoints, missingFiles: await countMissingFiles(store, space, chunks) };
@@ -288,23 +304,23 @@ class RestoredGroupWriter {
   readonly #rowAssembler = new RowAssembler();
   readonly #packer = new RowPacker(TRANSACTION_BYTES);
 
-  readonly #userNames: string[];
+  readonly #names: RestoredNames;
 
   constructor(
     scheduler: Scheduler,
     store: StateStore,
     group: string,
     metadata: CheckpointMetadata,
-    cluster: RestoredCluster,
-    users: string[],
+    transform: ReturnType<typeof createRowTransform>,
+    names: RestoredNames,
     initial: Iterable<EncodedRow>,
   ) {
-    this.#userNames = users;
+    this.#names = names;
     this.#scheduler = scheduler;
     this.#store = store;
     this.#group = group;
     this.#metadata = metadata;
-    this.#transform = createRowTransform(cluster, metadata.index);
+    this.#transform = transform;
     for (const [key, value] of initial) this.#packer.put(key, value);
   }
 
@@ -313,7 +329,9 @@ class RestoredGroupWriter {
       const row = value && this.#transform(key, value);
       if (row !== null) this.#packer.put(...row);
       if (key.subarray(0, USER_ROW_PREFIX.length).equals(USER_ROW_PREFIX))
-        this.#userNames.push(stringKey.decode(key.subarray(USER_ROW_PREFIX.length)));
+        this.#names.users.push(stringKey.decode(key.subarray(USER_ROW_PREFIX.length)));
+      const queue = value === null ? undefined : halfRestoredQueueOf(key, value);
+      if (queue !== undefined) this.#names.halfRestoredQueues.push(queue);
     });
     if (this.#packer.isFull) await this.#commit(null);
   }

@@ -15,7 +15,6 @@ import { ShardPruner, type Steps } from '../../state-machine/shard-pruner.js';
 import { type CheckpointMetadata, encodeCheckpointMetadata } from '../../storage/checkpoint-metadata.js';
 import { failIfDiskFull } from './disk-full.js';
 import { fromCallback } from './join.js';
-import { RESTORE_COUNTER_OFFSET } from './new-cluster.js';
 import { OfflineStateMachine } from './offline-machine.js';
 
 /** Changed or copied rows are written to the state store once they exceed this size. */
@@ -58,9 +57,12 @@ export class ShardSplitter {
     this.#newCount = newCount;
   }
 
-  /** Splits one shard of the backup. @throws ConcordError BAD_CONFIG if a new shard would exceed its limits */
-  async split(shard: number): Promise<void> {
-    this.#lastIndex = this.#metadataOf(shard).index - RESTORE_COUNTER_OFFSET;
+  /**
+   * Splits one shard of the backup, whose last log index in the old cluster was `backupIndex`.
+   * @throws ConcordError BAD_CONFIG if a new shard would exceed its limits
+   */
+  async split(shard: number, backupIndex: number): Promise<void> {
+    this.#lastIndex = backupIndex;
     await this.#run(shard, (pruner) => pruner.endSessions());
     await this.#divide(shard, this.#oldCount);
   }

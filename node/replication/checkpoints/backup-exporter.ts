@@ -16,6 +16,7 @@ import type { Replica } from '../replicas/replica.js';
 import { isConfinedToReplica } from '../replicas/stop.js';
 import { SnapshotChunker } from '../snapshots/chunks.js';
 import type { Checkpoints } from './checkpoints.js';
+import { collectHalfRestoredQueues } from './half-restored-queues.js';
 
 /** Each export holds a state store reader open, which retains every row that is overwritten. */
 const CONCURRENT_EXPORTS_MAX = 4;
@@ -32,6 +33,8 @@ const FILES_PREFIX = keyPrefixOf('files');
 export interface BackupPart {
   readonly rows: Buffer;
   readonly files: readonly FileRoot[];
+  /** The queues that the rows mark as half-restored. */
+  readonly half_restored: readonly string[];
 }
 
 export interface BackupExporterHost {
@@ -47,6 +50,8 @@ interface GroupExport {
   readonly chunks: SnapshotChunker;
   /** Reads from the first row of the files table to the end of the group's rows. */
   readonly fileReader: RowReader;
+  /** The half-restored queues that have been read but not sent. */
+  readonly halfRestored: string[];
   lastRequestAt: number;
   partsSent: number;
 }
@@ -91,9 +96,11 @@ export class BackupExporter {
       const id = ++this.#lastId;
       const onAborted = () => this.#abort(id, `keeping the state of ${group} for it took too much disk space`);
       const snapshot = this.#host.longReaders.open({ task: 'backup', group, space: metadata.space, onAborted });
+      const halfRestored: string[] = [];
       this.#exports.set(id, {
         group,
-        chunks: new SnapshotChunker(withoutRemovedBodies(snapshot.read(null))),
+        chunks: new SnapshotChunker(collectHalfRestoredQueues(withoutRemovedBodies(snapshot.read(null)), halfRestored)),
+        halfRestored,
         fileReader: snapshot.read(FILES_PREFIX),
         lastRequestAt: this.#host.now(),
         partsSent: 0,
@@ -142,10 +149,10 @@ export class BackupExporter {
 
   #readPart(id: number, groupExport: GroupExport): BackupPart {
     const rows = groupExport.chunks.next();
-    if (rows !== null) return { rows, files: [] };
+    if (rows !== null) return { rows, files: [], half_restored: groupExport.halfRestored.splice(0) };
     const files = readFileRoots(groupExport.fileReader);
     if (files.length === 0) this.#closeExport(id, groupExport);
-    return { rows: NO_BYTES, files };
+    return { rows: NO_BYTES, files, half_restored: [] };
   }
 
   /** Aborts idle exports. Returns the monotonic time of the next expiry. */

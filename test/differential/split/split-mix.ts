@@ -51,7 +51,7 @@ export function useSplitter() {
     const metadata = { space: 1, index: pair.index + RESTORE_COUNTER_OFFSET, term: 1, time, configuration, rows };
     const checkpoints = new Map<string, CheckpointMetadata>([['s0', metadata]]);
     try {
-      await new ShardSplitter(env, store, checkpoints, 1, count).split(0);
+      await new ShardSplitter(env, store, checkpoints, 1, count).split(0, pair.index);
       return Array.from({ length: count }, (_, shard) => {
         const { space } = checkpoints.get(shardGroupName(shard)) as CheckpointMetadata;
         return Array.from(rowsAfter(store, space, Buffer.alloc(0)), ({ key, value }) => [key, value]);

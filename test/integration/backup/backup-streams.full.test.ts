@@ -1,5 +1,5 @@
 /** Tests backups through pipes, backup verification, and backups of a cluster with an unavailable shard. */
-import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { RowPacker } from '../../../node/environment/packed-rows.js';
@@ -64,6 +64,18 @@ describe('a backup through a pipe', function () {
       expect(result.bytes).to.equal(readFileSync(pathOf('piped')).length);
       expect(Date.parse(result.date)).to.be.above(0);
     });
+
+  for (const redirection of ['- >', '/dev/fd/3 3>']) {
+    it(`makes the file of \`backup ${redirection} FILE\` private`, async () => {
+      const { code, err } = await runShell(`rm -f open; umask 022; concord CONNECT backup ${redirection} open`);
+      expect([code, statSync(pathOf('open')).mode & 0o777], err).to.deep.equal([0, 0o600]);
+    });
+
+    it(`keeps the contents of the file of \`backup ${redirection}> FILE\``, async () => {
+      const { code } = await runShell(`echo earlier > used; concord CONNECT backup ${redirection}> used`);
+      expect([code, readFileSync(pathOf('used'), 'utf8')]).to.deep.equal([1, 'earlier\n']);
+    });
+  }
 
   it('refuses to write to stdout after other output, or to a terminal', async () => {
     const mixed = await runShell('printf "size jobs\\nbackup -\\n" | concord CONNECT');
@@ -181,14 +193,21 @@ describe('a backup with an unavailable shard', function () {
       rejected.code,
       '0',
     ]);
+    const named = await runBash(cluster.directory, `${concord} --json backup named`);
+    const { error } = JSON.parse(named.out);
+    expect([named.code, error.code]).to.deep.equal([rejected.code, 'NO_LEADER']);
+    expect(error.details).to.deep.include({ file: 'named.incomplete', groups: ['s1'] });
     const allowed = await runBash(cluster.directory, `${concord} backup --allow-missing-shards partial`);
     expect(allowed.code, allowed.err).to.equal(0);
-    const verified = await runBash(cluster.directory, 'concord backup --verify partial');
+    expect(['named', 'partial'].filter((name) => existsSync(join(cluster.directory, name)))).to.deep.equal([]);
+    const verify = (flags: string) => runBash(cluster.directory, `concord backup --verify partial.incomplete ${flags}`);
+    expect(await verify('')).to.include({ code: 1 });
+    const verified = await verify('--allow-missing-shards');
     expect(verified.out).to.match(/messages 1 .*missing_shards s1/);
     for (const { err } of [allowed, verified]) expect(err).to.include('restored empty: s1');
     expect(await lastBackupTime(client, await cluster.leader('c'))).to.equal(0);
 
-    const [data, from] = [`${cluster.directory}/split`, `${cluster.directory}/partial`];
+    const [data, from] = [`${cluster.directory}/split`, `${cluster.directory}/partial.incomplete`];
     mkdirSync(data);
     const options = { id: 'm1', cluster: 'test', advertisedAddress: '127.0.0.1:1', data, from, shards: 4 };
     const restored = await restoreBackup(createRealEnvironment(), options);

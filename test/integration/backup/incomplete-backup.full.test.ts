@@ -132,6 +132,66 @@ describe('a backup of a cluster that has lost the contents of two files', functi
   });
 });
 
+describe('a backup of a cluster with a half-restored queue', function () {
+  this.timeout(120_000);
+  const shared = useSharedCluster({ nodes: 1 });
+  const run = (line: string) => runIn(shared().cluster, line);
+  const pathOf = (name: string) => join(shared().cluster.directory, name);
+  let complete: Buffer;
+  let completedAt: number | undefined;
+
+  before(async () => {
+    const { cluster, client } = shared();
+    await client.queue('other').enqueue('kept');
+    await client.queue('done').enqueue('restored');
+    await run('concord CONNECT backup nightly');
+    await client.queue('done').delete();
+    expect(await run('concord CONNECT restore nightly --queue done')).to.include({ code: 0 });
+    complete = readFileSync(pathOf('nightly'));
+    completedAt = await lastBackupTime(client);
+    await client.command('queue.restore_begin', ['archive', [], 10], { queue: 'mail' });
+    await cluster.node('n1').stop();
+    await run('cp -a n1 stopped');
+    await cluster.start();
+  });
+
+  afterEach(() => expect(readFileSync(pathOf('nightly')).equals(complete), 'the backup is kept').to.equal(true));
+
+  it('fails, and saves the other data under another name', async () => {
+    const { code, out } = await run('concord CONNECT --json backup nightly');
+    const { error } = JSON.parse(out);
+    expect([code, error.code]).to.deep.equal([1, 'WRONG_STATE']);
+    expect(error.details).to.deep.include({ file: 'nightly.incomplete', half_restored_queues: ['mail'] });
+    await withRestoredNode(pathOf(''), 'nightly.incomplete', async (restored) => {
+      expect(await restored.queue('other').size()).to.equal(1);
+    });
+  });
+
+  it('exits with 0 with --allow-missing-shards, but does not count as the last backup', async () => {
+    const { code, err } = await run('concord CONNECT backup nightly --allow-missing-shards');
+    expect([code, err.includes('had not finished: mail')], err).to.deep.equal([0, true]);
+    expect(await lastBackupTime(shared().client)).to.equal(completedAt);
+  });
+
+  it('fails through a pipe, and fails a verification without a flag', async () => {
+    expect(await run('concord CONNECT backup - | cat > piped')).to.include({ code: 1 });
+    const { code, err } = await run('concord backup --verify piped');
+    expect([code, err.includes('had not finished: mail')], err).to.deep.equal([1, true]);
+    for (const flag of ['--allow-missing-shards', '--allow-missing-files'])
+      expect(await run(`concord backup --verify piped ${flag}`), flag).to.include({ code: 0 });
+  });
+
+  it('fails `recover` if a backup is at --output', async () => {
+    const { code, err } = await run('concord-node recover --output nightly stopped');
+    expect([code, err.includes('had not finished: mail')], err).to.deep.equal([1, true]);
+  });
+
+  it('is complete again once the queue is deleted', async () => {
+    await shared().client.queue('mail').delete();
+    expect(await run('concord CONNECT backup again && concord backup --verify again')).to.include({ code: 0 });
+  });
+});
+
 describe('a backup that lacks the contents of more files than one frame can name', function () {
   this.timeout(120_000);
   const shared = useSharedCluster({ nodes: 1 });
@@ -206,18 +266,16 @@ describe('a backup whose file contents are unavailable at first', function () {
     expect((await runIn(cluster, 'concord backup --verify waited')).code).to.equal(0);
   });
 
-  it('keeps its name and exit code if shards are left out on request, but replaces no backup', async () => {
+  it('exits with 0 if shards are left out on request, but replaces no backup', async () => {
     const cluster = await startWithoutOnlyCopy();
     const client = await cluster.client();
     for (const queue of queuesByShard(client).values()) await client.queue(queue).enqueue('job');
     const concord = 'concord CONNECT --timeout 2s';
     await runIn(cluster, `${concord} throw queue.produce; ${concord} produce ${queuesByShard(client).get('s1')} 1`);
+    const earlier = await runIn(cluster, 'touch partial; ls -i partial');
     const first = await runIn(cluster, `${concord} backup --allow-missing-shards partial`);
     expect(first.code, first.err).to.equal(0);
     expect(first.err).to.include('restored empty: s1').and.include('lacks the contents of 1 file,');
-    const saved = readFileSync(join(cluster.directory, 'partial'));
-    const second = await runIn(cluster, `${concord} backup --allow-missing-shards partial`);
-    expect(second.code, second.err).to.equal(1);
-    expect(readFileSync(join(cluster.directory, 'partial')).equals(saved)).to.equal(true);
+    expect((await runIn(cluster, 'ls -i partial')).out).to.equal(earlier.out);
   });
 });

@@ -1,8 +1,9 @@
 /** Tests that a backup identifies its cluster, and never replaces the backup of another cluster. */
-import { readFileSync, writeFileSync } from 'node:fs';
+import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { BackupWriter } from '../../../protocol/backup/backup-format.js';
+import { readCodeBlocks } from '../../machines/runbooks/code-blocks.js';
 import { useSharedCluster } from '../../support/processes/cluster.js';
 import { runBash } from '../../support/processes/shell.js';
 
@@ -22,10 +23,29 @@ describe('a backup over an existing backup', function () {
     expect(readFileSync(pathOf(file)).equals(before), line).to.equal(true);
   }
 
-  it("replaces a backup without an identity, and then the cluster's own", async () => {
-    writeFileSync(pathOf('own'), new BackupWriter().begin('concord', 1));
-    expect(await run('concord backup own; concord backup own; concord backup --verify own')).to.include({ code: 0 });
-    expect(readFileSync(pathOf('own')).includes(identityOf('n1'))).to.equal(true);
+  it("replaces the cluster's own backup, whose verification names the cluster", async () => {
+    const { code, out } = await run(
+      'concord backup own; concord backup own; concord --json backup --verify own > json',
+    );
+    expect(code, out).to.equal(0);
+    expect(JSON.parse(readFileSync(pathOf('json'), 'utf8')).result.cluster).to.equal(identityOf('n1'));
+    expect((await run('concord backup --verify own')).out).to.include(identityOf('n1'));
+  });
+
+  it('keeps a backup that does not identify its cluster, even with --force', async () => {
+    const unidentified = new BackupWriter().begin('concord', 1);
+    for (const contents of [unidentified, unidentified.subarray(0, 14)]) {
+      writeFileSync(pathOf('old'), contents);
+      await expectRefusal('concord backup old --force', 'old');
+    }
+  });
+
+  it("keeps the newest 7 backups with the manual's script", async () => {
+    const script = readCodeBlocks('backup')[0]?.text.replace('--connect concord ', '');
+    const { code, err } = await run(`mkdir daily; cd daily; touch 2020010{1..8}T000000Z.backup; ${script}`);
+    expect(code, err).to.equal(0);
+    const names = readdirSync(pathOf('daily')).sort();
+    expect([names.length, names[0]]).to.deep.equal([7, '20200103T000000Z.backup']);
   });
 
   it('keeps the backup of another cluster, even with --force, in a directory or behind a link', async () => {
@@ -39,6 +59,10 @@ describe('a backup over an existing backup', function () {
     await run('concord backup mine; concord backup other --temp');
     await shared().cluster.kill();
     await expectRefusal('concord-node recover --output other n1', 'other');
+    writeFileSync(pathOf('old'), new BackupWriter().begin('concord', 1));
+    await expectRefusal('concord-node recover --output old n1', 'old');
+    expect(await run('umask 022; concord-node recover --output - n1 > redirected')).to.include({ code: 0 });
+    expect(statSync(pathOf('redirected')).mode & 0o777).to.equal(0o600);
     expect(await run('concord-node recover --output mine n1')).to.include({ code: 0 });
     expect(readFileSync(pathOf('mine')).includes(identityOf('n1'))).to.equal(true);
     await shared().cluster.start();

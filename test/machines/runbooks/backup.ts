@@ -11,6 +11,7 @@ let backedUpRounds = 0;
 async function takeBackup(operator: Operator, section: Section): Promise<void> {
   await operator.storeLargeFiles(operator.m1);
   await section.run(operator.m1);
+  await operator.run(operator.m1, 'mv *T*Z.backup monday.backup');
   backedUpRounds = operator.storedRounds;
   await operator.checkCluster(operator.m1);
 }
@@ -27,16 +28,6 @@ async function backUpThroughPipe(operator: Operator, section: Section): Promise<
   verifyRestored(await section.run(m4));
   await operator.checkCluster(m4);
   await operator.reset(m4);
-}
-
-async function restoreQueue(operator: Operator, section: Section): Promise<void> {
-  const { m1 } = operator;
-  // The later sections restore monday.backup as it was.
-  await operator.run(m1, 'mv monday.backup kept.backup && sudo concord produce mail welcome');
-  await operator.run(m1, 'sudo concord backup monday.backup && sudo concord queue mail delete --yes');
-  await section.run(m1);
-  const body = await operator.run(m1, 'sudo concord consume mail --auto-ack && mv -f kept.backup monday.backup');
-  verify(body.includes('welcome'), 'the deleted queue has its job again');
 }
 
 async function restore(operator: Operator, section: Section): Promise<void> {
@@ -78,7 +69,6 @@ export const BACKUP: Runbook = {
   procedures: {
     'Backup, restore and disaster recovery': takeBackup,
     'Backups through a pipe': backUpThroughPipe,
-    'Restoring queues, keys or files': restoreQueue,
     'Restoring a backup': restore,
     'Recovering from a lost majority': recover,
   },

@@ -291,7 +291,7 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }} has no recorded backup"
           description: >-
-            Run concord backup FILE daily, and keep the file on another machine.
+            Run concord backup daily with a dated file name, and keep several backups on another machine.
 
       - alert: ConcordMixedVersions
         expr: >-

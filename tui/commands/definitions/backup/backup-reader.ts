@@ -2,6 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ChunkCollector, type FileRoot, type MissingContents } from '../../../../protocol/backup/backup-chunks.js';
 import { BackupWriter, RECORD_KIND } from '../../../../protocol/backup/backup-format.js';
+import type { BackupGaps } from '../../../../protocol/backup/backup-gaps.js';
 import type { Cluster } from '../../../../protocol/client/index.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { COORDINATION_GROUP } from '../../../../protocol/schema/routing.js';
@@ -25,6 +26,8 @@ interface BackupStartResponse {
 interface BackupPartResponse {
   readonly rows: Buffer;
   readonly files: readonly FileRoot[];
+  /** Nodes of release 0.10.0 omit this, and only `--verify` then finds such queues. */
+  readonly half_restored?: readonly string[];
 }
 
 /** A record of the archive that is not yet encoded. */
@@ -34,8 +37,9 @@ export class ClusterBackupReader {
   bytes = 0;
   groups = 0;
   chunks = 0;
-  readonly missingShards: string[] = [];
   readonly unflushedNodes: string[] = [];
+  readonly #missingShards: string[] = [];
+  readonly #halfRestoredQueues: string[] = [];
   readonly #cluster: Cluster;
   readonly #call: CommandCall;
   readonly #requester: BackupRequester;
@@ -58,6 +62,12 @@ export class ClusterBackupReader {
   /** Valid once the archive has been read. */
   get missing(): MissingContents {
     return this.#collector.missing;
+  }
+
+  /** Valid once the archive has been read. */
+  get gaps(): BackupGaps {
+    const halfRestoredQueues = this.#halfRestoredQueues.toSorted();
+    return { missingShards: this.#missingShards, halfRestoredQueues, missingFiles: this.missing.files };
   }
 
   /**
@@ -86,7 +96,7 @@ export class ClusterBackupReader {
     if (secretTemplate !== null) yield this.#count(this.#writer.addTlsName(secretTemplate.tls_name));
     for (const shard of shards) {
       for await (const record of this.#readGroup(shard, [])) yield this.#count(this.#writer.add(...record));
-      if (this.missingShards.includes(shard)) yield this.#count(this.#writer.addMissingShard(shard));
+      if (this.#missingShards.includes(shard)) yield this.#count(this.#writer.addMissingShard(shard));
       else this.groups++;
     }
     // Read the coordination group last, so that it includes every session and lock that the shards refer to.
@@ -121,12 +131,12 @@ export class ClusterBackupReader {
   #omitGroups(groups: readonly string[]): void {
     const hasCoordination = groups.includes(COORDINATION_GROUP);
     if (!hasCoordination && (groups.length === 0 || this.#allowsMissingShards)) {
-      this.missingShards.push(...groups);
+      this.#missingShards.push(...groups);
       return;
     }
     const outlook = hasCoordination
       ? 'No backup is possible without the coordination group (c)'
-      : 'If they cannot be brought back, --allow-missing-shards saves only the other shards: write that backup to a new file, and keep your last complete one';
+      : 'If they cannot be brought back, --allow-missing-shards writes only the other shards: keep your last complete backup too';
     const message = `cannot back up, because these Raft groups are unavailable: ${groups.join(', ')}. ${outlook}`;
     const hint = advice`Run ${suggest('health')} for the cause, start the nodes that are down, and run the backup again.`;
     throw new BackupError('NO_LEADER', message, hint, { groups });
@@ -134,17 +144,16 @@ export class ClusterBackupReader {
 
   /** Yields nothing for a shard that is omitted. Adds the file versions in the Raft group's rows to `files`. */
   async *#readGroup(group: string, files: FileRoot[]): AsyncGenerator<PendingRecord, void, undefined> {
-    if (this.missingShards.includes(group)) return;
+    if (this.#missingShards.includes(group)) return;
     const response = await this.#requester.beginExport(group);
     if (response === null) return this.#omitGroups([group]);
     const { reading, head } = response.value as BackupStartResponse;
     if (group === COORDINATION_GROUP) this.#filesExport = { node: response.node, reading };
     yield [RECORD_KIND.group, encode([group, head])];
     for (let part = 0; ; part++) {
-      const { rows, files: partFiles } = (await this.#requester.read(
-        { reading, part },
-        response.node,
-      )) as BackupPartResponse;
+      const reply = (await this.#requester.read({ reading, part }, response.node)) as BackupPartResponse;
+      const { rows, files: partFiles, half_restored = [] } = reply;
+      for (const queue of half_restored) this.#halfRestoredQueues.push(queue);
       await this.#throttle(rows);
       if (rows.length > 0) yield [RECORD_KIND.rows, rows];
       else if (partFiles.length === 0) break;

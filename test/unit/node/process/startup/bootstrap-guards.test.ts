@@ -3,6 +3,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
+import { realFileSystem } from '../../../../../node/environment/real-file-system.js';
 import { Bootstrap } from '../../../../../node/network/bootstrap.js';
 import { resolveConfig } from '../../../../../node/process/config/config.js';
 import {
@@ -12,9 +13,12 @@ import {
   recordOrigin,
   recordRestore,
 } from '../../../../../node/process/startup/bootstrap-guard.js';
+import { fromCallback } from '../../../../../node/process/startup/join.js';
 import { chooseRejoinId } from '../../../../../node/process/startup/rejoin.js';
 import { isFromFormerCluster } from '../../../../../node/process/startup/second-cluster.js';
-import { newIdentity } from '../../../../../node/storage/identity.js';
+import { newIdentity, writeIdentity } from '../../../../../node/storage/identity.js';
+import { FINGERPRINT_FILE } from '../../../../../node/storage/node-files.js';
+import { BackupWriter, END_RECORD_BYTES } from '../../../../../protocol/backup/backup-format.js';
 import { ConcordError } from '../../../../../protocol/errors.js';
 import type { ResultOf } from '../../../../../protocol/schema/operations.js';
 
@@ -62,24 +66,73 @@ describe('a node with an empty data directory', () => {
     checkBootstrap({ ...resolved, config: { ...resolved.config, data: join(directory, 'other') } });
   });
 
+  const errorOf = (config: Parameters<typeof checkOrigin>[0]) =>
+    checkOrigin(config).then(
+      () => '',
+      ({ message }: Error) => message,
+    );
+
+  function archiveOf(cluster: string, date: number): Buffer {
+    const writer = new BackupWriter();
+    return Buffer.concat([writer.begin(cluster, 1), writer.addDate(date), writer.end()]);
+  }
+  const RESTORED = archiveOf('shop#old', 1);
+  const FINGERPRINT = RESTORED.subarray(-END_RECORD_BYTES).toString('hex');
+
   for (const [place, record] of [
     ['in the data directory', recordOrigin],
     ['next to the backup', recordRestore],
   ] as const)
-    it(`accepts on a used directory only the backup whose restore is recorded ${place}`, () => {
+    it(`accepts on a used directory only the backup whose restore is recorded ${place}`, async () => {
       const backup = join(directory, 'tuesday.backup');
-      writeFileSync(backup, '');
+      writeFileSync(backup, RESTORED);
       const { config } = loadSettings(`from: ${backup}\n`);
-      expect(() => checkOrigin(config)).to.throw(/tuesday.backup was not restored, because .* already holds a node/);
-      record(config);
-      checkOrigin(config);
-      expect(() => checkOrigin({ ...config, from: join(directory, 'friday.backup') })).to.throw(/was not restored/);
+      expect(await errorOf(config)).to.match(/tuesday.backup was not restored, because .* already holds a node/);
+      record(config, FINGERPRINT);
+      await checkOrigin(config);
+      expect(await errorOf({ ...config, from: join(directory, 'friday.backup') })).to.match(/was not restored/);
     });
 
-  it('refuses a backup from standard input on a used directory, even if the node was restored from there', () => {
+  it('refuses a backup from standard input on a used directory, even if the node was restored from there', async () => {
     const { config } = loadSettings('from: /dev/stdin\n');
-    recordOrigin(config);
-    expect(() => checkOrigin(config)).to.throw(/was not restored/);
+    recordOrigin(config, FINGERPRINT);
+    expect(await errorOf(config)).to.match(/was not restored/);
+  });
+
+  async function restoreFromLatest() {
+    const { config } = loadSettings(`from: ${join(directory, 'latest.backup')}\n`);
+    writeFileSync(config.from, RESTORED);
+    await fromCallback<void>((done) =>
+      writeIdentity(realFileSystem, config.data, newIdentity('shop#new', 'n1', 'a'), done),
+    );
+    recordOrigin(config, FINGERPRINT);
+    recordRestore(config);
+    return config;
+  }
+
+  it('refuses to restart if another file has replaced the backup that it restored', async () => {
+    const config = await restoreFromLatest();
+    for (const contents of [archiveOf('shop#old', 2), archiveOf('concord', 1), RESTORED.subarray(0, -1), 'notes']) {
+      writeFileSync(config.from, contents);
+      expect(await errorOf(config)).to.include('restored from another backup at that path');
+    }
+  });
+
+  it('restarts if the backup that it restored is gone, unreadable, or replaced by one of its own cluster', async () => {
+    const config = await restoreFromLatest();
+    writeFileSync(config.from, archiveOf('shop#new', 2));
+    await checkOrigin(config);
+    rmSync(config.from);
+    await checkOrigin(config);
+    mkdirSync(config.from);
+    await checkOrigin(config);
+  });
+
+  it('restarts with any file at the path of the backup if release 0.10.0 did the restore', async () => {
+    const config = await restoreFromLatest();
+    rmSync(join(config.data, FINGERPRINT_FILE));
+    writeFileSync(config.from, archiveOf('shop#old', 2));
+    await checkOrigin(config);
   });
 
   it("stops if a peer that joined after the bootstrap knows this node's ID with a different incarnation", () => {
