@@ -90,7 +90,7 @@ describe('the audit log', () => {
       audit.watchCommand(AUDITED_CLIENT, createEnvelope(name, [])).respond(SUCCESS_RESPONSE);
     const routine = privileged.filter((name) => !lines.some(({ action }) => action === name));
     expect(routine).to.have.members([
-      ...['session.open', 'file.holds', 'file.copies', 'line.evict'],
+      ...['session.open', 'file.holds', 'file.copies', 'line.evict', 'line.recall_absent', 'watch.trim'],
       ...['queue.restore_check', 'queue.restore', 'queue.restore_end'],
     ]);
   });

@@ -232,6 +232,36 @@ describe('pruning of fencing tokens beside long-held locks', () => {
     lanes = { c: 0, s0: 0 };
   }
 
+  /** Runs `afterFirstStep` while the pruner's first entries are still proposals. */
+  function pruneAll(group: Group, afterFirstStep = () => {}): void {
+    const steps = fixture.node('n1').fencePrunerOf(fixture.replica('n1', group)).pruneAll();
+    steps.next();
+    afterFirstStep();
+    do fixture.advance(25);
+    while (!steps.next().done);
+  }
+
+  for (const group of GROUPS)
+    it(`erases even a few released tokens and exemptions in group ${group} on request, and no held token`, () => {
+      start();
+      const held = acquire('held', EXEMPTIONS_PER_ENTRY_MAX + 50);
+      const released = presentNewLocks(group, 50);
+      pruneAll(group, () => held.push(...acquire('late', 50)));
+      expect(fencesOf(group).size).to.equal(0);
+      expect(held.filter((fence) => !isAccepted(group, fence))).to.deep.equal([]);
+      expect(released.filter((fence) => isAccepted(group, fence))).to.deep.equal([]);
+      held.forEach(release);
+      pruneAll(group);
+      expect([fencesOf(group).size, fencesOf(group).exemptTokens.size]).to.deep.equal([0, 0]);
+    });
+
+  it('copies no names of held locks into a group without tokens, on request', () => {
+    start();
+    acquire('held', 50);
+    pruneAll('s0');
+    expect(fencesOf('s0').exemptTokens.size).to.equal(0);
+  });
+
   for (const group of GROUPS)
     it(`discards released tokens in group ${group}, and accepts held tokens that the group has never seen`, () => {
       start();

@@ -1,7 +1,7 @@
 /** Tests the expiry, the purges and the limits of files. */
 import { expect } from 'chai';
 import { encodeTimestampEntry } from '../../../../../node/engine/log-entries.js';
-import { RULES_V9, RULES_V10 } from '../../../../../node/engine/rules.js';
+import { RULES_V9, RULES_V10, RULES_V11 } from '../../../../../node/engine/rules.js';
 import { NEWEST_ENTRY_VERSION } from '../../../../../node/raft/entry-batch.js';
 import { FILE_LIMITS, type FileLimits } from '../../../../../node/services/files/file-service.js';
 import { encodeDescription } from '../../../../../node/services/files/rows.js';
@@ -15,8 +15,15 @@ const createGroup = (limits: Partial<FileLimits> = {}, rules?: number) =>
 
 const MODEL_LIMITS = { files_max: 3, paths_max: 4, versions_max: 3, deletedRetention_ms: 40 };
 
+/** `owner` identifies the file whose version it is. */
+interface ModelVersion {
+  readonly size: number;
+  readonly owner: object;
+  isLeftBehind?: boolean;
+}
+
 interface ModelFile {
-  sizes: number[];
+  versions: ModelVersion[];
   removedAt: number | null;
   expiresAt: number;
 }
@@ -28,9 +35,28 @@ class FileModel {
 
   wait(ms: number): void {
     this.now += ms;
-    for (const [path, { removedAt, expiresAt }] of this.files)
-      if (Math.min(expiresAt, (removedAt ?? Infinity) + MODEL_LIMITS.deletedRetention_ms) <= this.now)
-        this.files.delete(path);
+    for (const [path, { removedAt }] of this.files)
+      if ((removedAt ?? Infinity) + MODEL_LIMITS.deletedRetention_ms <= this.now) this.purge(path);
+    for (const [path, { expiresAt }] of this.files) if (expiresAt <= this.now) this.files.delete(path);
+  }
+
+  purge(path: string): boolean {
+    const owners = this.files.get(path)?.versions.flatMap(({ owner, isLeftBehind }) => (isLeftBehind ? [] : [owner]));
+    this.files.delete(path);
+    for (const [other, file] of this.files) {
+      file.versions = file.versions.filter(({ owner, isLeftBehind }) => !(isLeftBehind && owners?.includes(owner)));
+      if (file.versions.length === 0) this.files.delete(other);
+    }
+    return owners !== undefined;
+  }
+
+  /** Restores the oldest version. */
+  revert(path: string): string {
+    const { versions = [], expiresAt = 0 } = this.files.get(path) ?? {};
+    const oldest = versions.at(-1);
+    if (oldest === undefined) return 'NO_SUCH_FILE';
+    const continuesOldest = !this.existing(path) && !oldest.isLeftBehind;
+    return this.write(path, oldest.size, expiresAt, false, continuesOldest ? oldest.owner : undefined);
   }
 
   existing(path: string): ModelFile | undefined {
@@ -38,12 +64,18 @@ class FileModel {
     return file?.removedAt === null ? file : undefined;
   }
 
-  write(path: string, size: number, expiresAt: number, isMove = false): string {
+  write(
+    path: string,
+    size: number,
+    expiresAt: number,
+    isMove = false,
+    owner = this.existing(path)?.versions[0]?.owner ?? {},
+  ): string {
     const count = [...this.files.keys()].filter((other) => this.existing(other)).length;
     if (!isMove && !this.existing(path) && count >= MODEL_LIMITS.files_max) return 'FILE_LIMIT';
     if (!this.files.has(path) && this.files.size >= MODEL_LIMITS.paths_max) return 'FILE_LIMIT';
-    const sizes = [size, ...(this.files.get(path)?.sizes ?? [])].slice(0, MODEL_LIMITS.versions_max);
-    this.files.set(path, { sizes, removedAt: null, expiresAt });
+    const versions = [{ size, owner }, ...(this.files.get(path)?.versions ?? [])].slice(0, MODEL_LIMITS.versions_max);
+    this.files.set(path, { versions, removedAt: null, expiresAt });
     return 'ok';
   }
 
@@ -60,11 +92,13 @@ class FileModel {
     const expiresAt = expire_ms === undefined ? file.expiresAt : this.now + (expire_ms || Infinity);
     const losesPermanentVersions = expiresAt < Infinity && this.files.get(to)?.expiresAt === Infinity;
     if (from === to || (rules >= RULES_V10 && expire_ms === undefined && losesPermanentVersions)) return 'INVALID';
-    const written = this.write(to, file.sizes[0] ?? 0, expiresAt, true);
+    const { size, owner } = file.versions[0] as ModelVersion;
+    const written = this.write(to, size, expiresAt, true, owner);
     if (written !== 'ok') return written;
     this.remove(from);
-    if (rules >= RULES_V10) file.sizes.shift();
-    if (file.sizes.length === 0) this.files.delete(from);
+    if (rules >= RULES_V10) file.versions.shift();
+    if (rules >= RULES_V11) for (const version of file.versions) version.isLeftBehind ||= version.owner === owner;
+    if (file.versions.length === 0) this.files.delete(from);
     return 'ok';
   }
 }
@@ -96,18 +130,14 @@ describe('the lifetime of files', () => {
             put: put(false),
             append: put(true),
             remove: () => [c.remove(path), model.remove(path)],
-            purge: () => [String(c.purge(path)) === '0' ? 'none' : [], model.files.delete(path) ? 'ok' : 'none'],
+            purge: () => [String(c.purge(path)) === '0' ? 'none' : [], model.purge(path) ? 'ok' : 'none'],
             move() {
               const expire_ms = file === undefined || path === other ? undefined : random.pick([undefined, 0, 10]);
               return [c.move(path, other, undefined, expire_ms), model.move(path, other, expire_ms, rules)];
             },
             revert() {
-              const { sizes, expiresAt } = model.files.get(path) ?? {};
               const [oldest = 1] = versionsOf(path).at(-1) ?? [];
-              return [
-                c.revert(path, oldest),
-                sizes ? model.write(path, sizes.at(-1) ?? 0, expiresAt ?? 0) : 'NO_SUCH_FILE',
-              ];
+              return [c.revert(path, oldest), model.revert(path)];
             },
           };
           const name = random.pick(['put', 'put', 'append', 'remove', 'purge', 'move', 'revert'] as const);
@@ -124,7 +154,7 @@ describe('the lifetime of files', () => {
           expect([listed(false), listed(true), paths.map(sizesOf)], context).to.deep.equal([
             paths.filter((found) => model.existing(found)),
             paths.filter((found) => model.files.has(found) && !model.existing(found)),
-            paths.map((found) => model.files.get(found)?.sizes ?? []),
+            paths.map((found) => model.files.get(found)?.versions.map((version) => version.size) ?? []),
           ]);
         }
       }

@@ -326,6 +326,12 @@ describe('CLI folder commands', function () {
       expect(await screen.readCountedConfirmation?.('rm site --recursive --purge')).to.match(/cannot be undone$/);
     });
 
+    it('counts the old path of a moved file as purged if the purge of its new path has deleted it', async () => {
+      store('site/new', 'site/old');
+      memory.onCall = () => void memory.stored.delete('site/old');
+      expect((await run('rm site --recursive --purge --yes')).result).to.include({ files: 2, omitted: 0 });
+    });
+
     it('also purges the files that were already removed', async () => {
       store('site/a', 'site/b', 'other');
       for (const path of ['site/a', 'other']) await run(`rm ${path}`);

@@ -99,14 +99,38 @@ describe('job commands', () => {
 
   it('reports that a job was removed', async () => {
     for (const action of ['cancel', 'remove'])
-      expect(await shellText(`job q 1 ${action} --yes`, { 'queue.discard': 'ready' })).to.equal(
-        'removed job 1 of queue q, which was ready',
-      );
+      expect(
+        await shellText(`job q 1 ${action} --yes`, { 'queue.get': jobResponse(1, 'ready'), 'queue.discard': 'ready' }),
+      ).to.equal('removed job 1 of queue q, which was ready');
   });
+
+  const otherChild = ['r', 1, 'completed', encode(7), ''];
+  for (const [title, children, note] of [
+    [
+      'names a parent that holds the result',
+      [2, [otherChild, ['q', 1, 'completed', encode(5), '']]],
+      "holds the job's result",
+    ],
+    ['names a parent that holds the failure', [1, [['q', 1, 'dead', null, 'boom']]], "holds the job's failure reason"],
+    ['names an unreadable parent', new ConcordError('FORBIDDEN'), 'may still hold'],
+    ['omits a parent that holds no result', [2, [otherChild, ['q', 1, 'removed', null, '']]], undefined],
+    ['omits a parent that is gone', null, undefined],
+  ] as const)
+    it(`${title} of a removed child`, async () => {
+      const reply = await run('job q 1 cancel --completed --yes', {
+        'queue.get': jobResponse(1, 'completed', { parent: { queue: 'p', id: 9 } }),
+        'queue.clean': [['state', 'completed']],
+        'queue.children': children,
+      });
+      expect(reply.result).to.deep.equal({ queue: 'q', id: 1, state: 'completed' });
+      if (note === undefined) expect(reply.notes ?? []).to.deep.equal([]);
+      else expect(reply.notes?.join()).to.include('job 9 of queue p').and.include(note);
+    });
 
   it('names --completed if the job to cancel has completed', async () => {
     const message = 'cannot cancel job 1 of queue q: it has completed; to remove it anyway, set the option `completed`';
     const { error } = await run('job q 1 cancel --yes', {
+      'queue.get': jobResponse(1, 'completed'),
       'queue.discard': () => {
         throw new ConcordError('NOT_FOUND', message, { details: { state: 'completed' } });
       },
@@ -127,6 +151,7 @@ describe('job commands', () => {
 
   it('recognizes a completed job by the details of the error, whatever its wording', async () => {
     const { error } = await run('job q 1 cancel --yes', {
+      'queue.get': jobResponse(1, 'completed'),
       'queue.discard': () => {
         throw new ConcordError('NOT_FOUND', 'reworded', { details: { state: 'completed' } });
       },
