@@ -62,6 +62,8 @@ export const ENTRY_KINDS = {
   settled: 34,
   /** Removes leaving members that no longer host any replica: [[id, since]...]. Only in group `c`. */
   gone: 35,
+  /** Confirms that a leader has written the audit lines of all commands up to a log index: [index]. Version 11. */
+  audited: 36,
 } as const;
 
 /** Maximum number of sessions in one `sweep` or `expire` entry. Further sessions wait for the next entry. */
@@ -135,6 +137,7 @@ export type DecodedEntry =
   | { readonly kind: 'expire'; readonly sessions: readonly number[] }
   | { readonly kind: 'revoke'; readonly revocations: readonly Revocation[] }
   | { readonly kind: 'tick' | 'digest' }
+  | { readonly kind: 'audited'; readonly index: number }
   | ({ readonly kind: 'pressure' } & PressureDecision)
   | { readonly kind: 'fences'; readonly floor: number; readonly exemptions?: ExemptionChanges }
   | {
@@ -165,6 +168,7 @@ const SWEEP_PAYLOAD = tuple(u53, list(u53, ENTRY_SESSIONS_MAX));
 const EXPIRE_PAYLOAD = list(u53, ENTRY_SESSIONS_MAX);
 const REVOKE_PAYLOAD = list(tuple(PERMISSION_LIST, list(u53, ENTRY_SESSIONS_MAX)), REVOCATIONS_MAX);
 const FENCES_PAYLOAD = tuple(u53);
+const AUDITED_PAYLOAD = tuple(u53);
 const FENCE_LIST = list(tuple(text(LIMITS.name_length_max), u53), EXEMPTIONS_PER_ENTRY_MAX);
 const EXEMPTING_FENCES_PAYLOAD = tuple(u53, FENCE_LIST, FENCE_LIST);
 const PRESSURE_PAYLOAD = tuple(orNull(u32), u53);
@@ -206,6 +210,7 @@ export const ENTRY_PAYLOADS: Partial<Record<keyof typeof ENTRY_KINDS, readonly F
   place: [PLACEMENT_PAYLOAD],
   settled: [SETTLED_PAYLOAD],
   gone: [REMOVAL_PAYLOAD],
+  audited: [AUDITED_PAYLOAD],
 };
 
 const TICK_ENTRY: DecodedEntry = { kind: 'tick' };
@@ -264,6 +269,10 @@ export function encodeTickEntry(): Buffer {
 
 export function encodeDigestEntry(): Buffer {
   return Buffer.from([ENTRY_KINDS.digest]);
+}
+
+export function encodeAuditedEntry(index: number): Buffer {
+  return withHeader(ENTRY_KINDS.audited, 1, encode([index]));
 }
 
 /** After this entry, a Raft group rejects tokens below `floor` that are not exempt, and deletes its records of them. */
@@ -353,6 +362,10 @@ export function decodeEntry(bytes: Buffer): DecodedEntry | undefined {
         return bytes.length === 1 ? TICK_ENTRY : undefined;
       case ENTRY_KINDS.digest:
         return bytes.length === 1 ? DIGEST_ENTRY : undefined;
+      case ENTRY_KINDS.audited: {
+        const [index] = AUDITED_PAYLOAD.check(decode(bytes.subarray(1)));
+        return { kind: 'audited', index };
+      }
       case ENTRY_KINDS.fences: {
         const [floor] = FENCES_PAYLOAD.check(decode(bytes.subarray(1)));
         return { kind: 'fences', floor };

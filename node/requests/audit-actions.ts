@@ -2,6 +2,7 @@
 import { decode } from '../../protocol/encoding/codec.js';
 import { DEFAULT_QUEUE, type DeclaredOperation, findOperation, OPERATIONS } from '../../protocol/schema/operations.js';
 import type { AccessRequirement } from '../../protocol/schema/primitives/permissions.js';
+import type { AuditProgress } from '../../protocol/schema/services/service.js';
 import { decodeEnvelope, type Envelope } from '../../protocol/wire/envelope.js';
 import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
 import { readArgument } from '../engine/fast-codec.js';
@@ -17,6 +18,8 @@ export interface AuditAction {
   readonly isRoutine: boolean;
   /** True if the request claims to continue a paged action. */
   readonly isLaterPage?: boolean;
+  /** Reads the encoded result of a paged action's command. Returns undefined for other actions. */
+  progressOf?(result: Buffer): AuditProgress | undefined;
 }
 
 const AUDITED_OPERATIONS: ReadonlySet<number> = new Set(
@@ -89,6 +92,7 @@ function describeOperation(
     request: requestId,
     isRoutine: operation.audit === 'if forbidden',
     isLaterPage: rule?.isLaterPage?.(argument) ?? false,
+    progressOf: (result) => tryDecode(() => rule?.progress?.(decode(result), argument)),
   };
 }
 

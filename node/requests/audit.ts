@@ -7,10 +7,13 @@ import { parseSecret } from '../../protocol/secrets/secret.js';
 import { redactSecrets } from '../../protocol/secrets/secret-text.js';
 import type { Envelope } from '../../protocol/wire/envelope.js';
 import type { WireMessage } from '../../protocol/wire/messages.js';
+import type { Outcome } from '../engine/service.js';
 import { type ClientOrigin, observeResponse, type Requester } from '../network/client.js';
 import { hostOf } from '../network/peer-links.js';
+import type { AuditWriter } from '../replication/leader/audit-confirmer.js';
 import type { NodeEvent } from '../stats/node-event.js';
 import { type AuditAction, auditActionOf, auditActionOfCommand } from './audit-actions.js';
+import { AuditPages } from './audit-pages.js';
 import { LogRateLimiter } from './log-rate-limiter.js';
 import { rejectionCodeOf } from './rejection.js';
 
@@ -18,7 +21,7 @@ import { rejectionCodeOf } from './rejection.js';
 export type AuditLine = {
   /** Null if the client has a node's certificate, or if authentication is disabled. */
   readonly user: string | null;
-  /** Null in the line that reports the number of suppressed lines. */
+  /** Null in the line that reports the number of suppressed lines, and in a line for a former leader. */
   readonly credential: ClientOrigin['credential'] | null;
   readonly claimed_user: ClientOrigin['claimed_user'];
   readonly address: string | null;
@@ -32,16 +35,25 @@ export type AuditLine = {
   readonly request: string;
   /** The number of audit lines that the rate limit dropped. It is 0 except in the line that reports this count. */
   readonly suppressed: number;
+  /** The number of jobs that a purge or the deletion of a queue has removed. Null in all other lines. */
+  readonly jobs: number | null;
 };
 
-type Actor = Pick<AuditLine, 'user' | keyof ClientOrigin> & { readonly address: string };
+type Actor = Pick<AuditLine, 'user' | 'address' | keyof ClientOrigin>;
+
+/** The log position and the encoded result of a command that has succeeded. */
+interface AppliedCommand {
+  readonly group: string;
+  readonly index: number;
+  readonly result: Buffer;
+}
 
 const WINDOW_MS = 10_000;
 /** Maximum number of audit lines about failed logins per window, for one host and for all hosts. */
 const LOGIN_LIMITS = { perSource: 10, total: 100 };
 /** Maximum audit lines about failed actions per window, for one user and for all. Successes are never suppressed. */
 const FAILURE_LIMITS = { perSource: 100, total: 500 };
-/** Number of recent commands that are remembered, so that a retry or a later page is not logged too. */
+/** Number of recent commands that are remembered, so that a retry is not logged too. */
 const RECENT_COMMANDS_MAX = 1024;
 const TEXT_LENGTH_MAX = 1024;
 /** Length limit of the audit detail of an action that may have taken effect. It fits the longest permission list. */
@@ -60,17 +72,18 @@ const TRANSIENT_CODES: ReadonlySet<string> = new Set([
 ]);
 
 const NO_ACTOR = { user: null, credential: null, claimed_user: null, address: null, claimed_address: null } as const;
-const EMPTY_FIELDS = { ...NO_ACTOR, target: '', detail: '', request: '', suppressed: 0 } as const;
+const EMPTY_FIELDS = { ...NO_ACTOR, target: '', detail: '', request: '', suppressed: 0, jobs: null } as const;
 
-export class AuditLog {
+export class AuditLog implements AuditWriter {
   readonly #write: (line: AuditLine) => void;
   readonly #loginLimiter: LogRateLimiter;
   readonly #failureLimiter: LogRateLimiter;
   readonly #recentCommands = new Set<string>();
-  readonly #recentActions = new Set<string>();
+  readonly #pages: AuditPages;
 
   constructor(scheduler: Scheduler, event: (event: NodeEvent, fields: AuditLine) => void) {
     this.#write = (line) => event('audit', line);
+    this.#pages = new AuditPages(scheduler);
     const reportSuppressed = (action: string) => (suppressed: number) =>
       this.#write({ ...EMPTY_FIELDS, action, outcome: 'suppressed', suppressed });
     this.#loginLimiter = new LogRateLimiter(scheduler, WINDOW_MS, LOGIN_LIMITS, reportSuppressed('login'));
@@ -85,6 +98,23 @@ export class AuditLog {
   /** Wraps the client of a decoded command. Responding through the wrapper logs the command's outcome. */
   watchCommand(client: Requester, envelope: Envelope): Requester {
     return this.#watchRequest(client, auditActionOfCommand(envelope));
+  }
+
+  prepareLine(command: Envelope, outcome: Outcome, index: number): (() => void) | undefined {
+    const action = auditActionOfCommand(command);
+    if (action === undefined || action.isRoutine || outcome.form === 'rejection') return undefined;
+    const actor = { ...NO_ACTOR, user: command.principal || null };
+    if (outcome.form === 'pending') return () => this.#log(actor, action, 'unknown');
+    const applied = { group: command.group, index, result: outcome.bytes };
+    return outcome.isUnchanged ? undefined : () => this.#log(actor, action, 'ok', applied);
+  }
+
+  firstUnwrittenIndex(group: string): number {
+    return this.#pages.firstUnwrittenIndex(group);
+  }
+
+  flush(group: string): void {
+    this.#pages.flush(group);
   }
 
   logRejection(client: Requester, message: WireMessage, { code }: ConcordError): void {
@@ -103,8 +133,9 @@ export class AuditLog {
     this.#logLogin({ ...NO_ACTOR, user, credential: secret.length > 0 ? 'secret' : 'none', address }, code);
   }
 
-  /** Logs the counts of suppressed audit lines that have not been reported yet. */
+  /** Logs the unfinished paged actions, and the counts of suppressed audit lines that have not been reported yet. */
   close(): void {
+    this.#pages.flush();
     for (const limiter of [this.#loginLimiter, this.#failureLimiter]) limiter.flush();
   }
 
@@ -113,16 +144,17 @@ export class AuditLog {
     // Read the actor now, because the connection can close before the action ends.
     const actor = actorOf(client);
     return observeResponse(client, (response, isUnchanged) => {
-      if (!isUnchanged) this.#log(actor, action, outcomeOf(response));
+      const applied = response.kind === 'reply' && response.ok ? response : undefined;
+      if (!isUnchanged) this.#log(actor, action, outcomeOf(response), applied);
     });
   }
 
   #logLogin(actor: Actor, outcome: string): void {
-    if (this.#loginLimiter.tryAdmit(hostOf(actor.address)))
+    if (this.#loginLimiter.tryAdmit(hostOf(actor.address ?? '')))
       this.#write({ ...EMPTY_FIELDS, ...actor, action: 'login', outcome });
   }
 
-  #log(actor: Actor, audited: AuditAction, outcome: string): void {
+  #log(actor: Actor, audited: AuditAction, outcome: string, applied?: AppliedCommand): void {
     if (TRANSIENT_CODES.has(outcome) || (audited.isRoutine && outcome !== 'FORBIDDEN')) return;
     const { user } = actor;
     const { request } = audited;
@@ -130,16 +162,14 @@ export class AuditLog {
     const [action, target] = [sanitize(audited.action), sanitize(audited.target)];
     const detail = sanitize(audited.detail, isEffective ? DETAIL_LENGTH_MAX : TEXT_LENGTH_MAX);
     if (request !== '' && isRepeat(this.#recentCommands, [user, request, action, target, outcome])) return;
-    // A client can invent a cursor, so a later page is omitted only if its session's action has been logged.
-    const session = request.slice(0, request.lastIndexOf('/'));
-    if (
-      outcome === 'ok' &&
-      isRepeat(this.#recentActions, [user, session, action, target, detail.slice(0, TEXT_LENGTH_MAX)]) &&
-      audited.isLaterPage
-    )
-      return;
-    if (isEffective || this.#failureLimiter.tryAdmit(user ?? ''))
-      this.#write({ ...actor, action, target, detail, outcome, request, suppressed: 0 });
+    const write = (jobs: number | null) =>
+      this.#write({ ...actor, action, target, detail, outcome, request, suppressed: 0, jobs });
+    const progress = applied && audited.progressOf?.(applied.result);
+    if (applied !== undefined && progress !== undefined) {
+      const session = request.slice(0, request.lastIndexOf('/'));
+      const page = { group: applied.group, index: applied.index, isLaterPage: audited.isLaterPage === true, write };
+      this.#pages.add(JSON.stringify([user, session, action, target, detail]), { ...page, ...progress });
+    } else if (isEffective || this.#failureLimiter.tryAdmit(user ?? '')) write(null);
   }
 }
 

@@ -65,6 +65,8 @@ export function explainEntry(bytes: Buffer): EntryDescription {
       return explain('tick', 0, 'tick', 'advance the cluster time, for timeouts');
     case 'digest':
       return explain('digest', 0, 'compare replicas');
+    case 'audited':
+      return explain('audited', 0, `audited ${entry.index}`, `the audit log is complete up to entry ${entry.index}`);
     case 'fences': {
       const state = entry.exemptions === undefined ? 'no longer held' : 'discarded, unless still held';
       return explain('fences', 0, `fencing tokens below ${entry.floor} are ${state}`);

@@ -10,7 +10,7 @@ import { hasBudget } from '../engine/entry-budget.js';
 import { NULL_VALUE } from '../engine/fast-codec.js';
 import { FencingTokens } from '../engine/fences.js';
 import { CANCELLED, type LaneLimits, Lanes } from '../engine/lanes.js';
-import { decodeEntry, type InternalEntry, type Revocation } from '../engine/log-entries.js';
+import { type DecodedEntry, decodeEntry, type InternalEntry, type Revocation } from '../engine/log-entries.js';
 import { OperationDispatcher } from '../engine/operation-dispatcher.js';
 import { RULES_V4, RULES_V6, RULES_V9, StateMachineRules } from '../engine/rules.js';
 import {
@@ -87,6 +87,8 @@ export class GroupMachine {
   ignoredEntries = 0;
   /** The latest entries that this process applied as retries of a command that had run. Only for display. */
   readonly deduplicatedIndexes = new Set<number>();
+  /** The entry that was just applied, so that observers need not decode it again. Not replicated. */
+  lastEntry: DecodedEntry | undefined;
   /** Fault injection hook. It is called after each operation's handler has run, and can throw. */
   afterOperation: ((operation: number) => void) | undefined;
   readonly fences: FencingTokens;
@@ -214,6 +216,7 @@ export class GroupMachine {
     const lastEntryTime = this.time;
     this.time = position.time;
     const entry = decodeEntry(bytes);
+    this.lastEntry = entry;
     const previousRules = this.rules.version;
     const rulesVersion = this.rules.advance(position);
     // Apply a timestamp first, so that work which is due at the new wall-clock time runs in this same entry.
@@ -272,6 +275,7 @@ export class GroupMachine {
     this.time = position.time;
     this.rules.advance(position);
     this.#deadlines.invalidate();
+    this.lastEntry = undefined;
     const entry = decodeEntry(bytes);
     const empty = { session: 0, lane: 0, outcome: undefined, settled: [], ended: [], notices: [] };
     if (entry === undefined || !('envelope' in entry)) return empty;
@@ -475,6 +479,7 @@ export class GroupMachine {
     switch (entry.kind) {
       case 'tick':
       case 'digest':
+      case 'audited':
       case 'date':
         return true;
       case 'sweep':

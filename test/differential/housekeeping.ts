@@ -1,6 +1,7 @@
 /** Generates the log entries that a leader proposes without a client request. */
 
 import {
+  encodeAuditedEntry,
   encodeBootstrapEntry,
   encodeCronPlanEntry,
   encodeDigestEntry,
@@ -41,6 +42,7 @@ export class HousekeepingGenerator {
   readonly generators: Readonly<Record<InternalEntry['kind'], () => Buffer>> = {
     tick: () => encodeTickEntry(),
     digest: encodeDigestEntry,
+    audited: () => encodeAuditedEntry(this.#pair.index),
     sweep: () => encodeSweepEntry(this.#clients.sessionIdBound, this.#pickSessions()),
     expire: () => encodeExpireEntry(this.#pickSessions()),
     revoke: () => {

@@ -19,6 +19,7 @@ const SINCE_BY_ENTRY_KIND: Record<keyof typeof ENTRY_KINDS, number> = {
   ...{ date: 3, plan: 3, digest: 4, wallPlan: 4, revoke: 4, deferredDate: 4, combinedCommand: 4, pressure: 6 },
   chunkReader: 8,
   exemptingFences: 9,
+  audited: 11,
 };
 
 /** Latin-1 and a sample of other characters, all of which have the same category in every version of Unicode. */

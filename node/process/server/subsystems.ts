@@ -158,6 +158,7 @@ export class Subsystems {
     const skipped = new SkippedEntries(identity.skipped ?? [], (entries, done) =>
       this.#members.saveSkipped(entries, done),
     );
+    this.audit = new AuditLog(env.scheduler, handlers.event);
     this.groups = this.#createGroups(recovered, skipped);
     this.stateStorage = this.#createStateStorage({
       ...recovered,
@@ -192,7 +193,6 @@ export class Subsystems {
       this.wakeIfBusy,
       () => this.network.members.identity.bootstrapped,
     );
-    this.audit = new AuditLog(env.scheduler, handlers.event);
     this.sessionAddresses = new SessionAddresses(this.groups);
     this.commands = this.#createCommands();
     this.reads = new ReadHandler(this.groups, this, env.scheduler);
@@ -297,6 +297,7 @@ export class Subsystems {
       onUsersChanged: (users) => recheckConnections(this, users),
       isAheadOfDisk: (replica) => this.stateStorage.isAheadOfDisk(replica),
       mayHoldKeepalive: (session, user) => this.network.clients.mayHoldKeepalive(session, user),
+      audit: this.audit,
       onScheduleProblem: (fields) => this.handlers.event('schedule problem', fields),
       integrity: {
         reportException: this.reportException,

@@ -450,7 +450,7 @@ export class Groups {
       self: options.self,
       roundTripTime: (member) => this.multiRaft.roundTripTo(member),
       slowestCommands: this.slowestCommands,
-      onApplied: (source, { ended }) => this.#leaderTasks.onApplied(source, ended),
+      onApplied: (source, applied, hasClient) => this.#leaderTasks.onApplied(source, applied, hasClient),
     });
     this.#replicas.set(id, replica);
     const hosted: HostedReplica = { replica, dueAt: 0 };

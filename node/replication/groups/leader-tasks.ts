@@ -4,6 +4,8 @@ import type { MultiRaft } from '../../raft/multi-raft.js';
 import type { ClusterLockService } from '../../services/locks/locks.js';
 import type { SessionsProvider } from '../../services/sessions/sessions.js';
 import type { UserChange, UserService } from '../../services/users/users.js';
+import type { ApplyResult } from '../../state-machine/group-machine.js';
+import { AuditConfirmer, type AuditWriter } from '../leader/audit-confirmer.js';
 import { CronPlanner, type ProblemReporter } from '../leader/cron-planner.js';
 import { FencePruner, type HeldTokenView } from '../leader/fence-pruner.js';
 import { IsolationGuard } from '../leader/isolation-guard.js';
@@ -20,6 +22,7 @@ export interface LeaderTasksHost extends Pick<ReplicaHost, 'integrity' | 'now'> 
   onUsersChanged?(users: ReadonlySet<string> | null): void;
   readonly onScheduleProblem?: ProblemReporter;
   readonly mayHoldKeepalive?: KeepaliveHoldCheck;
+  readonly audit?: AuditWriter;
 }
 
 interface HostedGroups extends SessionsProvider {
@@ -34,6 +37,8 @@ interface HostedGroups extends SessionsProvider {
 
 interface ReplicaTasks {
   readonly tasks: readonly { onIterationEnd(now: number): void; deadline(): number }[];
+  /** One of `tasks`. It observes the applied entries on followers too. */
+  readonly auditConfirmer: AuditConfirmer | undefined;
   /** The tasks do not run before this monotonic time. */
   notBefore: number;
   /** True if the replica was the leader when the tasks last ran. They run once more afterwards, to reset themselves. */
@@ -56,7 +61,7 @@ export class LeaderTasks {
     this.#groups = groups;
     this.#host = host;
     const tasks = [this.#addRevoker(coordination), new FencePruner(coordination, () => this.#viewLocks())];
-    this.#tasksByReplica.set(coordination, { tasks, notBefore: 0, wasLeader: true });
+    this.#addTasks(coordination, tasks);
     const scheduleHeartbeat = (delay_ms: number) => groups.multiRaft.scheduleHeartbeat(host.now() + delay_ms);
     this.sessionExpirer = new SessionExpirer(coordination, groups, scheduleHeartbeat, host.mayHoldKeepalive);
     this.#isolationGuard = new IsolationGuard(coordination, () => groups.shards(), election_ms);
@@ -68,7 +73,7 @@ export class LeaderTasks {
     this.#sweepers.push(sweeper);
     const fencePruner = new FencePruner(shard, () => this.#viewLocks());
     const planner = new CronPlanner(shard, this.#host.onScheduleProblem);
-    this.#tasksByReplica.set(shard, { tasks: [revoker, sweeper, fencePruner, planner], notBefore: 0, wasLeader: true });
+    this.#addTasks(shard, [revoker, sweeper, fencePruner, planner]);
   }
 
   fencePrunerOf(replica: Replica): FencePruner {
@@ -111,8 +116,9 @@ export class LeaderTasks {
     if (!this.#groups.coordination.suspended) this.#userChanges.push(change);
   }
 
-  /** Called after each applied entry, with the sessions that the entry has ended. */
-  onApplied(replica: Replica, endedSessions: readonly number[]): void {
+  /** Called after each applied entry. */
+  onApplied(replica: Replica, { outcome, ended: endedSessions }: ApplyResult, hasClient: boolean): void {
+    this.#tasksByReplica.get(replica)?.auditConfirmer?.onApplied(outcome, hasClient);
     if (endedSessions.length > 0 || replica === this.#groups.coordination)
       this.sessionExpirer.onSessionsChanged(endedSessions);
     if (endedSessions.length > 0) this.#scheduleSweep();
@@ -128,6 +134,12 @@ export class LeaderTasks {
     this.sessionExpirer.onSessionsChanged([]);
     this.#scheduleSweep();
     this.#host.onUsersChanged?.(null);
+  }
+
+  #addTasks(replica: Replica, tasks: ReplicaTasks['tasks']): void {
+    const auditConfirmer = this.#host.audit && new AuditConfirmer(replica, this.#host.audit);
+    const all = auditConfirmer === undefined ? tasks : [...tasks, auditConfirmer];
+    this.#tasksByReplica.set(replica, { tasks: all, auditConfirmer, notBefore: 0, wasLeader: true });
   }
 
   #addRevoker(replica: Replica): PermissionRevoker {

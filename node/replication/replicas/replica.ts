@@ -92,7 +92,8 @@ export interface ReplicaHost extends PendingReadsHost {
   isDiskSlow?(): boolean;
   /** Returns a member that is not known to support log entries of `version`, or '' if there is none. */
   findOutdatedMember(raft: RaftGroup, version: number): string;
-  onApplied(replica: Replica, applied: ApplyResult): void;
+  /** `hasClient` is true if a client has waited for the entry on this node. */
+  onApplied(replica: Replica, applied: ApplyResult, hasClient: boolean): void;
   /** Called when the replica no longer pushes outcomes and recalls to `clients`, which must request them again. */
   onWaitsDropped?(replica: Replica, clients: Iterable<Requester>): void;
   readonly integrity?: IntegrityHooks | undefined;
@@ -611,7 +612,7 @@ export class Replica {
         this.#trackSlowCommand(waiter, entry, position.index, now);
     }
     if (this.#wasLeader) this.#cacheNotifier.notify(applied.notices);
-    this.#host.onApplied(this, applied);
+    this.#host.onApplied(this, applied, waiter !== undefined);
     for (const session of applied.ended) {
       this.#connections.delete(session);
       this.#cacheNotifier.delete(session);

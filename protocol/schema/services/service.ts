@@ -57,12 +57,21 @@ export interface SubscriptionRules<A, R> {
   canWait?(result: R): boolean;
 }
 
+/** What one command of a paged action has done. */
+export interface AuditProgress {
+  /** The number of jobs that the command has removed, or null if the action removes no jobs. */
+  readonly jobs: number | null;
+  readonly isLast: boolean;
+}
+
 /** Selects and describes the requests of an operation that the audit log records. */
-export interface AuditRule<A> {
+export interface AuditRule<A, R> {
   /** False for an ordinary request, which is not recorded. Default: true. */
   covers?(argument: A): boolean;
   /** True if the request continues a paged action, which is recorded once. */
   isLaterPage?(argument: A): boolean;
+  /** Reads the result of a paged action's command. The action's line has the sum of the jobs. */
+  progress?(result: R, argument: A): AuditProgress | undefined;
   /** The arguments to record that the operation's `text` omits. They must contain no secrets or bodies. */
   details?(argument: A): Readonly<Record<string, string | number | boolean | undefined>>;
 }
@@ -112,7 +121,7 @@ export interface Operation<A, R, F extends OperationKind = OperationKind, L = Ar
    * When the audit log records the operation. Default: always if it needs a privileged permission, otherwise never. A
    * command whose outcome has `isUnchanged` is never recorded.
    */
-  readonly audit?: 'always' | 'if forbidden' | AuditRule<A>;
+  readonly audit?: 'always' | 'if forbidden' | AuditRule<A, R>;
   /** Describes the operation in the protocol reference, which appends the help of each parameter. */
   readonly description: string;
   /** Formats a request for the log view, given its envelope's name and sequence number. @throws FieldError */
@@ -170,6 +179,7 @@ function createOperation<L extends Argument, R>(
           : {
               covers: (value) => audit.covers?.(toFields(value)) ?? true,
               isLaterPage: (value) => audit.isLaterPage?.(toFields(value)) ?? false,
+              progress: (result, value) => audit.progress?.(result as R, toFields(value)),
               details: (value) => audit.details?.(toFields(value)) ?? {},
             },
     }),

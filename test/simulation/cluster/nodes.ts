@@ -15,6 +15,7 @@ import { NEWEST_ENTRY_VERSION } from '../../../node/raft/entry-batch.js';
 import { DEFAULT_RAFT_SETTINGS, type RaftSettings } from '../../../node/raft/types.js';
 import type { StorageBudgets } from '../../../node/replication/checkpoints/checkpoints.js';
 import type { Replica } from '../../../node/replication/replicas/replica.js';
+import type { AuditLine } from '../../../node/requests/audit.js';
 import type { MachineLimits } from '../../../node/state-machine/create-machines.js';
 import type { NodeEvent } from '../../../node/stats/node-event.js';
 import { decodeStoredMetadata } from '../../../node/storage/checkpoint-metadata.js';
@@ -111,6 +112,7 @@ export class SimulatedNodes extends SimulatedEnvironment {
   readonly losslessCachePairs = new Set<string>();
   /** Called when a node's process has ended, with its fatal error, or with null if it was killed or stopped. */
   onNodeExit: (id: string, error: Error | null) => void = () => {};
+  onAuditLine: (id: string, line: AuditLine) => void = () => {};
   /** Called when a checkpoint's metadata and rows have been written, and so may survive a power failure. */
   onCheckpointWritten: (id: string, metadata: StoredMetadata, state: StoreContent) => void = () => {};
   /** The `zone` setting of each node. A change takes effect at the node's next start. */
@@ -440,6 +442,7 @@ export class SimulatedNodes extends SimulatedEnvironment {
       this.fail(new InvariantViolation(`${id} reports "${eventName}": ${JSON.stringify(others)}${error}`, { cause }));
     } else if (eventName === 'role')
       this.note(`${id} ${fields['group']} ${fields['role']} term ${fields['term']} leader ${fields['leader'] || '-'}`);
+    else if (eventName === 'audit') this.onAuditLine(id, fields as AuditLine);
     else if (eventName === 'peer down') this.note(`${id} lost its link to ${fields['peer']}: ${fields['reason']}`);
     else if (eventName === 'disk stalled' || eventName === 'disk resumed') this.note(`${id} ${eventName}`);
     else if (eventName === 'refusing new data' || eventName === 'accepting new data') this.note(`${id} ${eventName}`);

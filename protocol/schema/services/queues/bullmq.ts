@@ -406,6 +406,12 @@ export const BULLMQ_SERVICE = {
             ? Boolean(fromPairs(fields).value)
             : action !== 'retry' && action !== 'promote' && action !== 'stalled',
         isLaterPage: ({ fields }) => Boolean(fromPairs(fields).cursor?.length),
+        progress([count, next], { action, fields }) {
+          // The count includes that of the cursor, except for `obliterate`, which counts each page from 0.
+          const [earlier = 0] = (action !== 'obliterate' && fromPairs(fields).cursor) || [];
+          const removesJobs = action !== 'limit' && action !== 'trim_events';
+          return { jobs: removesJobs ? count - earlier : null, isLast: next.length === 0 };
+        },
         details({ fields }) {
           const { state, age_ms, value, force } = fromPairs(fields);
           return { state, age_ms, value, force };

@@ -4,7 +4,7 @@ import { any, type Field, flag, list, named, oneOf, orNull, text, tuple, u32, u5
 import { LIMITS } from '../../../limits.js';
 import { clamped, identifier, opaqueBytes, quantity } from '../../primitives/bounds.js';
 import { limitedGauge } from '../../primitives/metric.js';
-import { namedFields, namedParams } from '../../primitives/named-values.js';
+import { fromPairs, namedFields, namedParams } from '../../primitives/named-values.js';
 import { nil } from '../../primitives/nil.js';
 import { type Decoded, param, params } from '../../primitives/params.js';
 import { writeAccess } from '../../primitives/permissions.js';
@@ -179,7 +179,14 @@ export const JOB_ADMIN_SERVICE = {
       text: (_, queue) => `${queuePrefix(queue)}counts`,
     }),
     'queue.clean': command(214, {
-      audit: { covers: ({ id }) => id === undefined, isLaterPage: ({ cursor = [] }) => cursor.length > 0 },
+      audit: {
+        covers: ({ id }) => id === undefined,
+        isLaterPage: ({ cursor = [] }) => cursor.length > 0,
+        progress(result) {
+          const { count = 0, cursor } = fromPairs(result);
+          return { jobs: count, isLast: cursor === undefined };
+        },
+      },
       since: 5,
       ...WRITES_QUEUE,
       argument: namedParams(

@@ -6,7 +6,7 @@ import { type Decoded, param, params } from '../../primitives/params.js';
 import { READ_ALL_ACCESS } from '../../primitives/permissions.js';
 import { formatCounted, formatMsFlag, formatMsgpack } from '../command-format.js';
 import { scopedListing } from '../scoped.js';
-import { command, read } from '../service.js';
+import { type AuditRule, command, read } from '../service.js';
 import {
   BLOCKED_COUNT_NOTE,
   BODY,
@@ -87,6 +87,11 @@ export const PEEKED_MESSAGE = params(
   param('reason', reason, 'the reason of the last failure'),
   param('priority', u32, 'the priority'),
 );
+
+const PURGE_AUDIT: AuditRule<{ readonly cursor: number }, readonly [removed: number, next: number]> = {
+  isLaterPage: ({ cursor }) => cursor > 0,
+  progress: ([jobs, next]) => ({ jobs, isLast: next === 0 }),
+};
 
 export const CORE_OPERATIONS = {
   'queue.enqueue': command(16, {
@@ -216,7 +221,7 @@ export const CORE_OPERATIONS = {
     text: ({ most }, queue) => `${queuePrefix(queue)}redrive ${most || 'all'}`,
   }),
   'queue.clear': command(139, {
-    audit: { isLaterPage: ({ cursor }) => cursor > 0 },
+    audit: PURGE_AUDIT,
     since: 4,
     ...WRITES_QUEUE,
     argument: params(
@@ -233,7 +238,7 @@ export const CORE_OPERATIONS = {
     text: ({ state }, queue) => `${queuePrefix(queue)}purge${state === '' ? '' : ` ${state}`}`,
   }),
   'queue.empty': command(207, {
-    audit: { isLaterPage: ({ cursor }) => cursor > 0 },
+    audit: PURGE_AUDIT,
     since: 5,
     ...WRITES_QUEUE,
     argument: params(PURGE_CURSOR),

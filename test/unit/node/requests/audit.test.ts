@@ -132,19 +132,116 @@ describe('the audit log', () => {
     expect(listed).to.have.members(declared.map(([name]) => name));
   });
 
-  it('logs a paged action once, and also a page that fails or continues no logged action', () => {
-    const send = (lane: number, cursor: number, response: WireMessage = SUCCESS_RESPONSE, session = 7) =>
-      audit
-        .watchCommand(AUDITED_CLIENT, { ...createEnvelope('queue.empty', [cursor], 'jobs'), session, lane })
-        .respond(response);
-    send(1, 0);
-    send(2, 900);
-    send(3, 800);
-    send(4, 700, createFailure('TIMEOUT', false));
-    send(5, 0);
-    send(1, 900, SUCCESS_RESPONSE, 8);
-    expect(lines.map(({ request }) => request)).to.deep.equal(['c/7/1', 'c/7/4', 'c/7/5', 'c/8/1']);
+  const replyWith = (index: number, result: unknown): WireMessage => ({
+    kind: 'reply',
+    correlation: 1,
+    group: 'c',
+    term: 1,
+    index,
+    ok: true,
+    result: encode(result),
   });
+  const sendPage = (lane: number, cursor: number, response: WireMessage, session = 7) =>
+    audit
+      .watchCommand(AUDITED_CLIENT, { ...createEnvelope('queue.empty', [cursor], 'jobs'), session, lane })
+      .respond(response);
+  const summarize = () => lines.map(({ request, jobs }) => [request, jobs]);
+
+  it('logs a paged action once with all its jobs, and also a page that fails or continues no action', () => {
+    sendPage(1, 0, replyWith(11, [100, 900]));
+    sendPage(2, 900, replyWith(12, [100, 800]));
+    sendPage(2, 900, replyWith(13, [100, 800]));
+    sendPage(3, 800, createFailure('TIMEOUT', false));
+    expect([audit.firstUnwrittenIndex('c'), audit.firstUnwrittenIndex('s0')]).to.deep.equal([
+      11,
+      Number.POSITIVE_INFINITY,
+    ]);
+    sendPage(3, 800, replyWith(14, [5, 0]));
+    sendPage(1, 900, replyWith(15, [7, 0]), 8);
+    expect(summarize()).to.deep.equal([
+      ['c/7/3', null],
+      ['c/7/1', 205],
+      ['c/8/1', 7],
+    ]);
+  });
+
+  it('logs an unfinished paged action if its client begins another or stops, or if the node stops', async () => {
+    sendPage(1, 0, replyWith(11, [100, 900]));
+    sendPage(2, 0, replyWith(12, [200, 700]));
+    await env.pass(2000);
+    expect(lines).to.have.length(2);
+    sendPage(3, 700, replyWith(13, [300, 400]));
+    audit.close();
+    expect(summarize()).to.deep.equal([
+      ['c/7/1', 100],
+      ['c/7/2', 200],
+      ['c/7/3', 300],
+    ]);
+  });
+
+  for (const [name, jobs, ...pages] of [
+    [
+      'queue.clean',
+      5,
+      [
+        [['state', 'completed']],
+        [
+          ['count', 2],
+          ['cursor', [1]],
+        ],
+      ],
+      [
+        [
+          ['state', 'completed'],
+          ['cursor', [1]],
+        ],
+        [['count', 3]],
+      ],
+    ],
+    [
+      'bullmq.manage',
+      5,
+      [
+        ['drain', []],
+        [2, [2], []],
+      ],
+      [
+        ['drain', [['cursor', [2]]]],
+        [5, [], []],
+      ],
+    ],
+    [
+      'bullmq.manage',
+      2,
+      [
+        ['obliterate', []],
+        [2, [2], []],
+      ],
+      [
+        ['obliterate', [['cursor', [2]]]],
+        [0, [], []],
+      ],
+    ],
+    [
+      'bullmq.manage',
+      null,
+      [
+        ['trim_events', []],
+        [2, [2], []],
+      ],
+      [
+        ['trim_events', [['cursor', [2]]]],
+        [5, [], []],
+      ],
+    ],
+  ] as const)
+    it(`counts the jobs of all pages of ${name} ${pages[0][0][0]}`, () => {
+      for (const [i, [argument, result]] of pages.entries())
+        audit
+          .watchCommand(AUDITED_CLIENT, { ...createEnvelope(name, argument), lane: i + 1 })
+          .respond(replyWith(i, result));
+      expect(summarize()).to.deep.equal([['c/7/1', jobs]]);
+    });
 
   it('logs a command that waits for a key with an unknown outcome', () => {
     audit
@@ -183,7 +280,7 @@ describe('the audit log', () => {
       audit.watchCommand(AUDITED_CLIENT, createEnvelope('queue.clear', ['dead', 0], 'jobs')).respond(response);
     const expectedFields = { action: 'queue.clear', target: 'jobs', detail: 'jobs: purge dead', request: 'c/7/1' };
     expect(lines).to.deep.equal([
-      { user: 'ann', address: CLIENT_ADDRESS, ...ORIGIN, ...expectedFields, outcome: 'ok', suppressed: 0 },
+      { user: 'ann', address: CLIENT_ADDRESS, ...ORIGIN, ...expectedFields, outcome: 'ok', suppressed: 0, jobs: null },
     ]);
   });
 
