@@ -51,8 +51,7 @@ ca: /etc/concord/ca.pem
 #shards: 4
 # Initial replication factor: 3 tolerates one node failure, 5 tolerates two; change it later with `concord replicas`. Range: 1 to 9.
 #replicas: 3
-# Backup file to restore as a new single-node cluster; later starts accept only the same path, with that
-# backup or one of the new cluster.
+# Backup file to restore as a new single-node cluster; later starts accept only the same path, with that backup or one of the new cluster.
 #from:
 
 # --- Timing ---

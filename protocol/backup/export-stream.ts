@@ -20,6 +20,8 @@ export interface QueueOutline {
   readonly expired_jobs: number;
   readonly events: number;
   readonly quarantines: number;
+  /** The number of schedules that skip a run which was due since the backup. */
+  readonly missed_runs: number;
   readonly has_dedup_ids: boolean;
 }
 
@@ -30,6 +32,8 @@ export type RestoreStep =
 
 /** The patterns that select the names of each kind. */
 export type Selection = Readonly<Record<'queue' | 'key' | 'file', readonly string[]>>;
+
+export type ExportRequest = Selection & { readonly merge: boolean };
 
 export interface ExportedKey {
   readonly key: string;
@@ -54,9 +58,14 @@ export interface ExportedFile {
 
 export interface ExportSummary {
   readonly archive: string;
+  /** The identity of the cluster that the backup is of. */
+  readonly cluster: string;
   readonly date: number | null;
+  /** The shards that the backup lacks, if they can have selected names. */
   readonly missing_shards: readonly string[];
-  /** The patterns that match nothing, as flags. */
+  /** The selected queues that were being restored when the backup was taken. They are not exported. */
+  readonly partial_queues: readonly string[];
+  /** The patterns that match nothing, as flags, unless a missing shard can explain that. */
   readonly unmatched: readonly string[];
   readonly expired_keys: number;
   readonly ephemeral_keys: number;
@@ -75,6 +84,8 @@ export interface ExportSummary {
  */
 export type ExportMessage =
   | readonly ['queue', QueueOutline, archive: string]
+  /** Only for a merge: a part of the queue's jobs, in the order of their steps. The jobs of flows have no steps. */
+  | readonly ['jobs', queue: string, ids: readonly number[], idsInFlows: readonly number[]]
   | readonly ['key', ExportedKey]
   | readonly ['file', ExportedFile]
   | readonly ['summary', ExportSummary]

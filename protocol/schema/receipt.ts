@@ -7,8 +7,29 @@ export interface DeliveryReceipt {
   readonly group: string;
   readonly queue: string;
   readonly id: number;
-  /** The delivery number: 1 for the message's first delivery. */
+  /** The delivery number: 1 for the message's first delivery, unless the message was restored from a backup. */
   readonly delivery: number;
+}
+
+/** Each restore begins a generation of delivery numbers, so that no earlier receipt is valid for a restored job. */
+export const GENERATION_COUNT = 1024;
+const FIRST_GENERATION_START = 2 ** 30;
+const GENERATION_SIZE = 2 ** 20;
+
+/** Returns the number of a message's delivery `count`. A message that was never restored has no generation. */
+export function toDeliveryNumber(generation: number | undefined, count: number): number {
+  if (generation === undefined) return count;
+  return FIRST_GENERATION_START + generation * GENERATION_SIZE + (count % GENERATION_SIZE);
+}
+
+/** Returns how often a message has been delivered, up to and including the delivery with this number. */
+export function deliveryCountOf(delivery: number): number {
+  return delivery < FIRST_GENERATION_START ? delivery : delivery % GENERATION_SIZE;
+}
+
+export function generationOfDelivery(delivery: number): number | undefined {
+  if (delivery < FIRST_GENERATION_START) return undefined;
+  return Math.floor((delivery - FIRST_GENERATION_START) / GENERATION_SIZE) % GENERATION_COUNT;
 }
 
 export function formatReceipt({ group, queue, id, delivery }: DeliveryReceipt): string {

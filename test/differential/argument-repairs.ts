@@ -7,6 +7,7 @@ import type { GroupMachine } from '../../node/state-machine/group-machine.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
 import { PUT_PARAMS } from '../../protocol/schema/services/files.js';
 import { VALUE_ID_LENGTH } from '../../protocol/schema/services/queues/job-chunks.js';
+import type { RestoreRecord } from '../../protocol/schema/services/queues/queue-restore.js';
 import { hashedPart } from '../../protocol/schema/shards.js';
 import { listIds } from '../support/services/queue-invariants.js';
 import type { RandomChoices } from './random-choices.js';
@@ -40,6 +41,17 @@ export function repairArgument(
     const [, second, ...rest] = argument as unknown[];
     const { cursor = 0 } = machine.service(ShardQueueService)?.lifecycle.restores.table.get(name) ?? {};
     return ['a', typeof second === 'number' ? cursor : [], ...rest];
+  }
+  // A merge needs IDs that the queue has issued, the same ID in all records of a job, and uploads that exist.
+  if (operation === 'queue.merge' && random.chance(REPAIR_CHANCE)) {
+    const [generation, entries] = argument as ArgumentOf<'queue.merge'>;
+    const lastId = machine.service(ShardQueueService)?.lifecycle.ids.last(name) ?? 0;
+    const repaired = entries.map(([head, details]) => {
+      const id = Math.max(1, lastId - random.below(20));
+      const withId = ([kind, fields]: RestoreRecord) => [kind, kind === 'schedule' ? fields : [id, ...fields.slice(1)]];
+      return [withId(head), details.map(withId), []];
+    });
+    return [generation, repaired];
   }
   // A generated chunk rarely has the size that its position requires.
   if (operation === 'queue.upload' && random.chance(REPAIR_CHANCE)) {

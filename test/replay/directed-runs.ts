@@ -2,7 +2,7 @@
  * The inputs of the directed fixtures. Each run reaches an old side of a rules comparison that the fixtures of the
  * releases miss. The replay uses the recorded steps, so a change here has no effect on an existing fixture.
  */
-import { RULES_V3, RULES_V4, RULES_V5, RULES_V6, RULES_V8 } from '../../node/engine/rules.js';
+import { RULES_V3, RULES_V4, RULES_V5, RULES_V6, RULES_V8, RULES_V10 } from '../../node/engine/rules.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import { encodeReference } from '../../protocol/schema/chunked-values.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
@@ -179,6 +179,27 @@ export const DIRECTED_RUNS: readonly DirectedRun[] = [
       script.send('queue.consume', QUEUE, [1, 0, 0, false]);
       script.send('queue.upload', QUEUE, [value.id, value.size, 0, Buffer.alloc(value.size), 1]);
       script.send('queue.commit', QUEUE, [[[1, 1, encodeReference(value)]], []]);
+    },
+  },
+  {
+    // Later rules give a restored job a generation, make up an overdue single run, and end the mark with a purge.
+    name: 'restored-queue',
+    release: '0.10.0',
+    rulesVersion: RULES_V10,
+    write(script) {
+      const schedule = ['once', BODY, 4, '2020-01-01T00:00:00', 'UTC', 0, false] as const;
+      script.send('queue.restore_begin', QUEUE, ['x', [], 1]);
+      script.send('queue.restore', QUEUE, [
+        'x',
+        0,
+        [
+          [1, ['job', [1, 'waiting', BODY, []]]],
+          [2, ['schedule', [schedule, 0, 0, Date.UTC(2020, 0), null]]],
+        ],
+      ]);
+      script.send('queue.restore_end', QUEUE, ['x', 2, false]);
+      script.send('queue.consume', QUEUE, [1, 0, 0, false]);
+      script.send('queue.clear', QUEUE, ['', 0]);
     },
   },
 ];

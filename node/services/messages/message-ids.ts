@@ -26,21 +26,21 @@ export class CounterFloor {
 
 export class MessageIds {
   readonly #lastIdByCounter: Table<number, number>;
-  readonly #counterFloor: CounterFloor;
+  readonly floor: CounterFloor;
 
   constructor(tables: Tables) {
     this.#lastIdByCounter = tables.open('queues.ids', numberKey, numberRow);
-    this.#counterFloor = new CounterFloor(tables);
+    this.floor = new CounterFloor(tables);
   }
 
   /** Returns the highest ID that a message of the queue can have had. */
   last(queue: string): number {
-    return this.#lastIdByCounter.get(counterIndexOf(queue)) ?? this.#counterFloor.value;
+    return this.#lastIdByCounter.get(counterIndexOf(queue)) ?? this.floor.value;
   }
 
   next(queue: string): number {
     const counter = counterIndexOf(queue);
-    const id = (this.#lastIdByCounter.get(counter) ?? this.#counterFloor.value) + 1;
+    const id = (this.#lastIdByCounter.get(counter) ?? this.floor.value) + 1;
     this.#lastIdByCounter.put(counter, id);
     return id;
   }

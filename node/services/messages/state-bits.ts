@@ -1,8 +1,10 @@
 /**
  * The 32 state bits of a message, from the lowest: state (3 bits), failure count (8), delivery count (16), whether the
- * message has an expiry (1), whether its delivery is still unconfirmed (1), and whether it has a partition (1). The
- * remaining bits are 0.
+ * message has an expiry (1), whether its delivery is still unconfirmed (1), whether it has a partition (1), and
+ * whether it has a generation (1), which then takes the 10 high bits of the delivery count. The remaining bit is 0.
  */
+
+import { GENERATION_COUNT } from '../../../protocol/schema/receipt.js';
 
 export const REMOVED_BITS = 0;
 /** The state bits of a message that is ready and has never been delivered. */
@@ -31,15 +33,33 @@ export const DELIVERIES_MAX = 2 ** DELIVERIES_WIDTH - 1;
 const EXPIRY_FLAG = 2 ** (DELIVERIES_SHIFT + DELIVERIES_WIDTH);
 const UNCONFIRMED_FLAG = 2 * EXPIRY_FLAG;
 const PARTITIONED_FLAG = 2 * UNCONFIRMED_FLAG;
-const STATE_BITS_LIMIT = 2 * PARTITIONED_FLAG;
+const GENERATION_FLAG = 2 * PARTITIONED_FLAG;
+const STATE_BITS_LIMIT = 2 * GENERATION_FLAG;
+const SHORT_DELIVERIES_WIDTH = DELIVERIES_WIDTH - Math.log2(GENERATION_COUNT);
+const SHORT_DELIVERIES_MAX = 2 ** SHORT_DELIVERIES_WIDTH - 1;
+const GENERATION_SHIFT = DELIVERIES_SHIFT + SHORT_DELIVERIES_WIDTH;
 
 export function stateOf(bits: number): number {
   return bits & STATE_MASK;
 }
 
-/** The delivery count in a message's state bits. Saturates at `DELIVERIES_MAX`. */
+/** The delivery count in a message's state bits. Saturates at `deliveriesMaxOf`. */
 export function deliveriesOf(bits: number): number {
-  return (bits >>> DELIVERIES_SHIFT) & DELIVERIES_MAX;
+  return (bits >>> DELIVERIES_SHIFT) & deliveriesMaxOf(bits);
+}
+
+export function deliveriesMaxOf(bits: number): number {
+  return (bits & GENERATION_FLAG) === 0 ? DELIVERIES_MAX : SHORT_DELIVERIES_MAX;
+}
+
+/** The generation of a restored message's delivery numbers. */
+export function generationOf(bits: number): number | undefined {
+  return (bits & GENERATION_FLAG) === 0 ? undefined : (bits >>> GENERATION_SHIFT) % GENERATION_COUNT;
+}
+
+/** Also sets the delivery count to 0. */
+export function withGeneration(bits: number, generation: number): number {
+  return (bits & ~(DELIVERIES_MAX << DELIVERIES_SHIFT)) | GENERATION_FLAG | (generation << GENERATION_SHIFT);
 }
 
 /** The failure count in a message's state bits. Saturates at `FAILURES_MAX`. */
@@ -49,7 +69,7 @@ export function failuresOf(bits: number): number {
 
 /** Returns the state bits with the new state and an incremented delivery count. */
 export function markDelivered(bits: number, state: typeof STATES.reserved | typeof STATES.taken): number {
-  const increment = deliveriesOf(bits) < DELIVERIES_MAX ? 1 << DELIVERIES_SHIFT : 0;
+  const increment = deliveriesOf(bits) < deliveriesMaxOf(bits) ? 1 << DELIVERIES_SHIFT : 0;
   return withState(bits, state) + increment;
 }
 

@@ -7,7 +7,7 @@ import type { JobOptionEntry } from '../../../protocol/schema/services/queues/jo
 import type { RestoreRecord } from '../../../protocol/schema/services/queues/queue-restore.js';
 import { ReplicaPair } from '../replica-pair.js';
 import { listAllIds } from './queue-views.js';
-import { restoreQueues } from './restore-mix.js';
+import { restoreQueues } from './repair-commands.js';
 import { createExporter, ShardDriver } from './shard-driver.js';
 
 const [QUEUE, OTHER] = ['a{t}', 'b{t}'];
@@ -141,6 +141,31 @@ describe('the restore of a queue', () => {
     return restoreQueues(exporter, shard).then(() =>
       expect(shard.send('queue.result', [id, false], QUEUE)).to.deep.equal([false, null]),
     );
+  });
+
+  it('is not skipped after a purge, even if the earlier run was killed before it could remove its mark', () => {
+    begin();
+    end();
+    shard.send('queue.clear', ['', 0], QUEUE);
+    expect(shard.send('queue.restore_check', ['x', [['keep_dead_ms', 1000]]], QUEUE)).to.equal(null);
+  });
+
+  it('keeps a pause that an operator has set on the empty queue', async () => {
+    const id = add();
+    const exporter = createExporter(shard.pair.copy());
+    shard.deleteQueue(QUEUE);
+    shard.send('queue.configure', [[['paused', true]]], QUEUE);
+    await restoreQueues(exporter, shard);
+    expect([listAllIds(shard, QUEUE), fetch()]).to.deep.equal([[id], []]);
+  });
+
+  it("skips the IDs that the backup's cluster can have issued since, within the 15 digits of a BullMQ job id", async () => {
+    add();
+    const exporter = createExporter(shard.pair);
+    shard = new ShardDriver(new ReplicaPair('s0', {}));
+    shard.setClock(NOW);
+    await restoreQueues(exporter, shard, { isForeign: true });
+    expect(add()).to.be.within(2 ** 40, 10 ** 15);
   });
 
   it('keeps the times of day in an older backup, and leaves out what has expired since', async () => {

@@ -1,6 +1,8 @@
 /** What clients can see of a shard's queues, without the parts that a restore leaves out or renumbers. */
+
 import { parseReference } from '../../../protocol/schema/chunked-values.js';
 import { fromPairs } from '../../../protocol/schema/primitives/named-values.js';
+import { deliveryCountOf } from '../../../protocol/schema/receipt.js';
 import { BULLMQ_STATES } from '../../../protocol/schema/services/queues/bullmq.js';
 import { chunkCountOf } from '../../../protocol/schema/services/queues/job-chunks.js';
 import { listIds } from '../../support/services/queue-invariants.js';
@@ -93,8 +95,9 @@ export function drain(shard: ShardDriver, queues: readonly string[]): unknown[] 
         queue,
       )) {
         const kept = properties.filter(([name]) => name !== 'needs_result');
-        history.push([queue, id, resolve(shard, queue, body), delivery, failures, kept]);
-        if ((id + delivery) % 5 === 0) shard.send('queue.fail', [id, delivery, null, 'failed again', ''], queue);
+        const count = deliveryCountOf(delivery);
+        history.push([queue, id, resolve(shard, queue, body), count, failures, kept]);
+        if ((id + count) % 5 === 0) shard.send('queue.fail', [id, delivery, null, 'failed again', ''], queue);
         else shard.send('queue.finish', [id, delivery, null], queue);
       }
     idleRounds = history.length > lengthBefore ? 0 : idleRounds + 1;

@@ -1,24 +1,23 @@
 /** Builds random queues through the native API and BullMQ, restores them, and compares each copy with its original. */
+
 import { expect } from 'chai';
 import { keyPrefixOf } from '../../../node/engine/tables/checkpoint-view.js';
 import type { QueueExporter } from '../../../node/services/queues/restore/queue-exporter.js';
-import { encode } from '../../../protocol/encoding/codec.js';
+import type { MachineLimits } from '../../../node/state-machine/create-machines.js';
 import { QUEUE_DEFAULTS, SETTING_ENTRIES } from '../../../protocol/schema/services/queues/queue-settings.js';
-import { QueueRestorer, type RestoreTarget } from '../../../tui/commands/definitions/backup/queue-restorer.js';
 import { BullMQClients } from '../bullmq-mix.js';
 import { chunkRequests } from '../chunks/chunk-mix.js';
 import { JobMix, QUEUES } from '../job-mix.js';
 import { RandomChoices } from '../random-choices.js';
 import { ReplicaPair } from '../replica-pair.js';
+import { checkLiveMerge, checkLiveRestore, checkMergedJobs } from './live-repair.js';
 import { describeQueue, drain, listAllIds } from './queue-views.js';
+import { repeatWithKills, restoreQueues } from './repair-commands.js';
 import { createExporter, ShardDriver } from './shard-driver.js';
 
-const ARCHIVE = 'a1';
 const SNAPSHOT_ROUNDS = [15, 30, 45];
 /** The target's timeline must reach back to the times at which the jobs finished. */
 const TARGET_AGE_MS = 1_000_000_000;
-
-class Killed extends Error {}
 
 export interface Snapshot {
   readonly pair: ReplicaPair;
@@ -82,50 +81,17 @@ export function settle({ pair, sessionIdBound }: Snapshot): ShardDriver {
   );
 }
 
-/** Runs the commands of `concord restore`. @throws Killed after `commands_max` commands */
-export async function restoreQueues(
-  exporter: QueueExporter,
-  shard: ShardDriver,
-  commands_max = Number.POSITIVE_INFINITY,
-) {
-  let commands = 0;
-  const target: RestoreTarget = {
-    async send(operation, argument, queue) {
-      if (commands++ === commands_max) throw new Killed();
-      return shard.send(operation, argument, queue);
-    },
-    async wait(attempts, problem) {
-      if (attempts > 100) throw new Error(problem);
-      shard.pass();
-    },
-  };
-  const restorers = [...exporter.queueNames()].map(
-    (queue) => new QueueRestorer(target, ARCHIVE, exporter.outline(queue)),
-  );
-  for (const restorer of restorers) await restorer.check();
-  for (const restorer of restorers) await restorer.begin();
-  for (const stage of ['jobs', 'links'] as const)
-    for (const restorer of restorers) {
-      for (const step of exporter.steps(restorer.outline.queue, stage)) await restorer.add(step, encode(step).length);
-      await restorer.flush();
-    }
-  for (const restorer of restorers) await restorer.end();
-  commands = Number.NaN;
-  for (const restorer of restorers) await restorer.forget();
-}
-
-async function restoreWithKills(exporter: QueueExporter, shard: ShardDriver, random: RandomChoices): Promise<number> {
-  for (let kills = 0; ; kills++)
-    try {
-      await restoreQueues(exporter, shard, kills < 2 ? 4 + random.below(12) : undefined);
-      return kills;
-    } catch (error) {
-      if (!(error instanceof Killed)) throw error;
+function restoreWithKills(exporter: QueueExporter, shard: ShardDriver, random: RandomChoices): Promise<number> {
+  return repeatWithKills(
+    (beforeRequest) => restoreQueues(exporter, shard, { beforeRequest }),
+    () => 4 + random.below(16),
+    () => {
       shard.endSessions();
       shard.pair.checkInvariants();
       for (const queue of QUEUES) describeQueue(shard, queue);
       shard.pair.restartRebuiltReplica(random.chance(0.5));
-    }
+    },
+  );
 }
 
 function createEmptyTarget(wall: number, random: RandomChoices): ShardDriver {
@@ -145,13 +111,19 @@ function createEmptiedTarget(original: ShardDriver, sessionIdBound: number, rand
   return shard;
 }
 
-/** Returns the kinds of records that were restored, and `killed` if a restore was repeated. */
+/** Returns the kinds of records that were restored, and of the events that have occurred during the repairs. */
 export async function runRestoreMix(seed: number): Promise<ReadonlySet<string>> {
   const random = new RandomChoices(seed);
   const observed = new Set<string>();
   for (const snapshot of buildRandomQueues(seed)) {
     await checkUnsettledCopy(snapshot, random);
     const original = settle(snapshot);
+    const copyOriginal = (limits: MachineLimits) =>
+      new ShardDriver(original.pair.copy(undefined, limits), snapshot.sessionIdBound + 4);
+    for (const check of [checkLiveRestore, checkLiveMerge])
+      for (const kind of await check(copyOriginal({ work_rows_max: random.pick([3, 20, 500]) }), random))
+        observed.add(kind);
+    if ((await checkMergedJobs(copyOriginal({}))) > 0) observed.add('merged');
     const exporter = createExporter(original.pair.copy());
     const copy = random.chance(0.3)
       ? createEmptiedTarget(original, snapshot.sessionIdBound + 4, random)

@@ -6,7 +6,7 @@ import { createShardMachine } from '../../../node/state-machine/create-machines.
 
 /** By what restores them. A table that only counts or indexes another one is listed with it. */
 const RESTORED: Readonly<Record<string, string>> = {
-  'queue.restore_begin': 'queues.settings queues.kept queues.rates queues.ids queues.restores',
+  'queue.restore_begin': 'queues.settings queues.kept queues.rates queues.ids queues.restores queues.generations',
   job: `messages queues.deliveries queues.produced queues.times queues.times.counts queues.groups queues.identities
     queues.headers queues.retry_options queues.retention_options queues.partitions.jobs queues.partitions
     queues.partitions.overflow queues.positions queues.positions.sizes queues.positions.blocks queues.positions.counter

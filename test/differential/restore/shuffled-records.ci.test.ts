@@ -59,7 +59,7 @@ describe('the records of random queues, in a random order and with random IDs', 
       shard.pass(3_600_000);
       const remaining = shard.pair.tableNames.filter((name) => /^(messages|queues\.)/.test(name));
       expect(
-        remaining.filter((name) => !/ids|settings|counter|sequences|readers|removals/.test(name)),
+        remaining.filter((name) => !/ids|generations|settings|counter|sequences|readers|removals/.test(name)),
         `seed ${seed}`,
       ).to.deep.equal([]);
       shard.pair.restartRebuiltReplica(true);

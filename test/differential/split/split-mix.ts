@@ -16,7 +16,8 @@ import { shardGroupName, shardOf } from '../../../protocol/schema/shards.js';
 import { QUEUES } from '../job-mix.js';
 import type { ReplicaPair } from '../replica-pair.js';
 import { describeQueue, drain } from '../restore/queue-views.js';
-import { buildRandomQueues, restoreQueues, type Snapshot, settle } from '../restore/restore-mix.js';
+import { restoreQueues } from '../restore/repair-commands.js';
+import { buildRandomQueues, type Snapshot, settle } from '../restore/restore-mix.js';
 import { createExporter, ShardDriver } from '../restore/shard-driver.js';
 import type { Row } from '../row-store.js';
 

@@ -78,11 +78,11 @@ describe('concord restore', function () {
     await client.files.put('changed', Buffer.from('2'));
     await resultOf('concord queue "pages{r}" delete --yes');
     const refusals = {
-      '--queue busy': /queue busy has jobs.* If an earlier restore has completed/,
+      '--queue busy': /queue busy has jobs.* repeat the command with --merge/,
       '--queue "pages{r}"':
         /queue pages\{r\} shares a flow with queue total\{r\}, which is not selected. Nothing was restored. Select all queues[^`]*$/,
       '--key changed --file changed':
-        /key changed has another value; file changed has other contents.* restored. Leave out a key.* Leave out a file/,
+        /key changed has another value; file changed has other contents.* restored. To add only what is missing/,
       '--queue typo': /no name that matches --queue typo.* Quote a pattern/,
     };
     for (const [flags, message] of Object.entries(refusals)) {
@@ -205,7 +205,7 @@ for (const backup of readdirSync(fixturePath('')).filter((name) => name.endsWith
 
     it('accounts for all its jobs, keys and files', async () => {
       const stored = await resultOf(`concord backup --verify ${fixturePath(backup)}`);
-      const restored = await resultOf(`concord restore ${fixturePath(backup)} --queue "*" --key "*" --file "*"`);
+      const restored = await resultOf(`concord restore ${fixturePath(backup)} --queue "*" --key "*" --file "*" --yes`);
       const { expired_jobs, expired_keys, ephemeral_keys, expired_files } = restored.left_out;
       expect(restored.jobs + expired_jobs)
         .to.be.at.least(stored.messages)

@@ -16,8 +16,9 @@ export function addDeliveries(shard: StateMachineGroup, queue: string, id: numbe
     for (let i = 0; i < deliveries; i++) bits = markDelivered(bits, STATES.taken);
     return withState(bits, STATES.ready);
   };
+  const at = { time: 0, date: 0, hasTimestamp: true, rulesVersion: shard.machine.rules.version };
   const fullCounter = afterDeliveries(DELIVERIES_MAX);
   for (let wraps = Math.floor(count / DELIVERIES_MAX); wraps > 0; wraps--)
-    lifecycle.deliveryNumbers.wrapCounterIfFull(queue, id, fullCounter);
+    lifecycle.deliveryNumbers.prepareDelivery(queue, id, fullCounter, at);
   messages.setState(location, { ...record, bits: afterDeliveries(count % DELIVERIES_MAX) });
 }

@@ -12,7 +12,7 @@ import { decodeBody } from '../../../protocol/encoding/body-value.js';
 import { encodeValue } from '../../../protocol/encoding/user-value.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import { checkJobValueSize } from '../../../protocol/schema/job-results.js';
-import { formatReceipt, parseReceipt } from '../../../protocol/schema/receipt.js';
+import { deliveryCountOf, formatReceipt, parseReceipt } from '../../../protocol/schema/receipt.js';
 import {
   CONFIRMATION_MS_MAX,
   NACK_PARAMS,
@@ -150,7 +150,7 @@ export const WORKER_ROUTES = [
           body: decodeBody(body),
           name,
           key,
-          deliveries: delivery,
+          deliveries: deliveryCountOf(delivery),
           failures,
           headers: decodeHeaders(properties),
         };

@@ -208,6 +208,7 @@ export class JobChanges {
     if (link.parent[0] !== queue || this.#jobs.find(queue, jobId) === undefined) return refuse('missingParent');
     if (
       flows.childCountOf(...link.parent) === 0 ||
+      flows.children.findLinked(job, link) === undefined ||
       this.#jobs.childReaderOf(link.parent, at)(link.position).standing !== 'unprocessed'
     )
       return 0;

@@ -109,12 +109,15 @@ export class StoredJobs {
   historyOf(queue: string, id: number): Pick<RetainedJob, 'failures' | 'deliveries' | 'started' | 'finished'> {
     const { retention, events, deliveryNumbers } = this.lifecycle;
     const location = this.lifecycle.locate(queue, id);
-    if (location === undefined) return retention.completed.get(queue, id) as RetainedJob;
+    if (location === undefined) {
+      const job = retention.completed.get(queue, id) as RetainedJob;
+      return { ...job, deliveries: deliveryNumbers.split(job.deliveries).count };
+    }
     const { bits } = location.page.recordAt(location.slot);
     const { started, finished } = events.timelineOf(queue, id);
     return {
       failures: failuresOf(bits),
-      deliveries: deliveryNumbers.lastNumber(queue, id, bits),
+      deliveries: deliveryNumbers.countOf(queue, id, bits),
       started,
       finished: stateOf(bits) === STATES.dead ? finished : 0,
     };

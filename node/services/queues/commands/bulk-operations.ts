@@ -24,6 +24,7 @@ export function purgePage(
   belowId: number,
   context: QueueCommandContext,
 ): OutcomeOf<'queue.clear'> {
+  lifecycle.restores.onPurged(context.queue, context.at);
   return encodeResult(purgeBelow(lifecycle, stateMask, belowId || lifecycle.ids.last(context.queue) + 1, context));
 }
 

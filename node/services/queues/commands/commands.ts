@@ -1,6 +1,7 @@
 /** Handles the queue commands that produce, settle, configure and purge, but not those that consume messages. */
 
 import type { FieldsOf } from '../../../../protocol/schema/operations.js';
+import { deliveryCountOf, generationOfDelivery } from '../../../../protocol/schema/receipt.js';
 import { FOLLOW_UP } from '../../../../protocol/schema/services/queues/queue-delivery.js';
 import { NEW_MESSAGE } from '../../../../protocol/schema/services/queues/queue-fields.js';
 import { ACK_STATUS, DEFAULT_QUEUE, QUEUE_NAMING } from '../../../../protocol/schema/services/queues/queue-model.js';
@@ -381,9 +382,10 @@ export function receiptError(queue: string, id: number, { code, delivery }: Rece
       details,
     );
   if (code !== ACK_STATUS.stale) return undefined;
+  const cause = generationOfDelivery(delivery) === undefined ? 'redelivered' : 'restored from a backup or redelivered';
   return rejection(
     'STALE_RECEIPT',
-    `stale receipt: message ${id} of queue ${queue} was redelivered (current delivery: ${delivery})`,
+    `stale receipt: message ${id} of queue ${queue} was ${cause} (current delivery: ${deliveryCountOf(delivery)})`,
     details,
   );
 }

@@ -68,7 +68,7 @@ function toQueuedJobRow(
   const state = stateNameAt(location);
   const timeline = lifecycle.events.timelineOf(queue, id);
   const priority = lifecycle.messages.getOrCreate(queue).priorityOf(location);
-  const deliveries = lifecycle.deliveryNumbers.lastNumber(queue, id, bits);
+  const delivery = lifecycle.deliveryNumbers.lastNumber(queue, id, bits);
   const error = lastErrorOf(lifecycle, queue, id, now);
   const started = timeline.started || lifecycle.startTimeOf(queue, location, now);
   const running_ms = lifecycle.runningTimeOf(queue, location, now);
@@ -80,14 +80,14 @@ function toQueuedJobRow(
     [
       priority,
       lifecycle.groups.groupOf(queue, id),
-      deliveries,
+      lifecycle.deliveryNumbers.countOf(queue, id, bits),
       failuresOf(bits),
       timeUntilStateChange(state, due, now),
     ],
     error && isBrief ? [error[0], '', error[2]] : error,
     isBrief
       ? null
-      : (lifecycle.sessionless.find(queue, id, deliveries)?.progress ?? progressOf(lifecycle, queue, timeline)),
+      : (lifecycle.sessionless.find(queue, id, delivery)?.progress ?? progressOf(lifecycle, queue, timeline)),
     null,
     // A job that was redriven still has the time at which it became a dead letter.
     toTimes(state === 'dead' ? timeline : { ...timeline, started, finished: 0 }),
@@ -105,7 +105,7 @@ export function toCompletedJobRow(lifecycle: MessageLifecycle, queue: string, id
     id,
     'completed',
     body === null || body.length > RESPONSE_BYTES_MAX ? null : body,
-    [job.priority, job.group, job.deliveries, job.failures, 0],
+    [job.priority, job.group, lifecycle.deliveryNumbers.split(job.deliveries).count, job.failures, 0],
     null,
     progressOf(lifecycle, queue, job),
     job.result,

@@ -76,7 +76,7 @@ export function peekMessages<S extends MessageState>(
     const stateName = naming.nameAt(location, bits);
     const left_ms = timeUntilStateChange(stateName, due, now);
     const reason = lifecycle.deadLetterReasons.reasonOf(queue, location.id);
-    const deliveries = lifecycle.deliveryNumbers.lastNumber(queue, location.id, bits);
+    const deliveries = lifecycle.deliveryNumbers.countOf(queue, location.id, bits);
     responsePage.add([location.id, stateName, body, deliveries, failuresOf(bits), left_ms, reason, priority]);
   }
   return responsePage.rows;

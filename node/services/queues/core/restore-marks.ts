@@ -1,7 +1,8 @@
 /** Marks the queues that `concord restore` is filling. Such a queue delivers nothing and runs no timers. */
 import { oneOf, orNull, text, tuple, u53 } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
-import { type Rejection, rejection } from '../../../engine/service.js';
+import { RULES_V11 } from '../../../engine/rules.js';
+import { type Instant, type Rejection, rejection } from '../../../engine/service.js';
 import { recordRow } from '../../../engine/tables/stored-table.js';
 import type { Table } from '../../../engine/tables/table.js';
 import { stringKey } from '../../../engine/tables/table-keys.js';
@@ -57,6 +58,11 @@ export class RestoreMarks {
       `queue ${queue} is being restored from a backup, so the command had no effect: retry when \`concord restore\` has finished, or repeat a restore that was interrupted`,
       { queue, restoring: true },
     );
+  }
+
+  /** A repeated restore must not skip a queue that has lost its restored jobs. */
+  onPurged(queue: string, { rulesVersion }: Instant): void {
+    if (this.table.get(queue)?.phase === 'ended' && rulesVersion >= RULES_V11) this.table.delete(queue);
   }
 
   /** Call after each page of the queue's deletion. The remaining jobs must not run, because they can lack their flows. */

@@ -250,6 +250,11 @@ export class UniqueJobs implements JobFeature {
     if (latestDue !== null) this.#latestDueTimes.put(queue, id, latestDue);
   }
 
+  keyOf(queue: string, id: number): readonly [key: string, latestDue: number | undefined] | undefined {
+    const job = this.#jobs.get(queue, id);
+    return job && [job.key, this.#latestDueTimes.get(queue, id)];
+  }
+
   /** If the job is the first existing one of its key, or is dead, yields it and its successors. */
   *listFrom(
     queue: string,
@@ -320,7 +325,7 @@ export class UniqueJobs implements JobFeature {
   }
 
   #wasDelivered(queue: string, { id, page, slot }: MessageLocation): boolean {
-    return this.#lifecycle.deliveryNumbers.lastNumber(queue, id, page.recordAt(slot).bits) > 0;
+    return this.#lifecycle.deliveryNumbers.countOf(queue, id, page.recordAt(slot).bits) > 0;
   }
 
   #update(queue: string, id: number, change: Partial<UniqueJob>): void {

@@ -124,6 +124,15 @@ export class ChildRecords {
     return this.#records.get([...parent, position]);
   }
 
+  /** Returns undefined if the link is outdated: its parent was deleted and merged, and has other children now. */
+  findLinked(
+    [queue, id]: JobKey,
+    link: { readonly parent: JobKey; readonly position: number },
+  ): ChildRecord | undefined {
+    const record = this.get(link.parent, link.position);
+    return record?.queue === queue && record.id === id ? record : undefined;
+  }
+
   hasRecordsOf(parentQueue: string): boolean {
     const [row] = this.#records.scan([parentQueue, 0, 0], [parentQueue, Number.MAX_SAFE_INTEGER, 0]);
     return row !== undefined;

@@ -124,12 +124,14 @@ export class Flows implements JobFeature, FlowTables {
   findParentWaitingOnlyFor(child: JobKey): JobKey | undefined {
     const link = this.links.get(...child);
     if (link === undefined) return undefined;
-    const { parent, position, onDead } = link;
+    const { parent, onDead } = link;
     if (this.parents.get(...parent)?.pendingCount !== 1 || this.open.get(...parent)?.expectedCount) return undefined;
     const location = this.blockReasonOf(...parent) && this.#lifecycle.locate(...parent);
     // A completed child is not pending, and its record can have a large result.
     if (!location || stateNameAt(location) !== 'blocked' || !this.#lifecycle.locate(...child)) return undefined;
-    const { standing, status } = this.children.get(parent, position) as ChildRecord;
+    const record = this.children.findLinked(child, link);
+    if (record === undefined) return undefined;
+    const { standing, status } = record;
     return (standing ? standing === 'unprocessed' : countPending(status, onDead) > 0) ? parent : undefined;
   }
 
@@ -221,12 +223,12 @@ export class Flows implements JobFeature, FlowTables {
     const { parent, position, onDead } = link;
     const row = this.parents.get(...parent);
     if (row !== undefined && this.open.get(...parent) !== undefined) {
-      this.open.onChildChanged(link, { status: 'removed', result: null, error: '' }, at);
+      this.open.onChildChanged([queue, id], link, { status: 'removed', result: null, error: '' }, at);
       return;
     }
     if (row === undefined || row.pendingCount === 0) return;
-    const { status } = this.children.get(parent, position) as ChildRecord;
-    if (status === 'completed') return;
+    const { status } = this.children.findLinked([queue, id], link) ?? {};
+    if (status === undefined || status === 'completed') return;
     this.children.put(parent, position, { queue, id, status: 'removed', result: null, error: '' });
     const pendingCount = row.pendingCount - countPending(status, onDead);
     this.parents.put(...parent, { ...row, pendingCount });
@@ -337,7 +339,8 @@ export class Flows implements JobFeature, FlowTables {
       return undefined;
     // The record of a job that has left its queue can have a large result.
     if (!this.#lifecycle.locate(queue, id)) return undefined;
-    return this.children.get(link.parent, link.position)?.status === 'completed' ? undefined : link.parent;
+    const record = this.children.findLinked([queue, id], link);
+    return record === undefined || record.status === 'completed' ? undefined : link.parent;
   }
 
   deliveryPropertiesOf(queue: string, id: number): JobProperty[] {
@@ -352,14 +355,19 @@ export class Flows implements JobFeature, FlowTables {
     const link = this.links.get(queue, id);
     const row = link && this.parents.get(...link.parent);
     if (link !== undefined && row !== undefined && this.open.get(...link.parent) !== undefined) {
-      this.open.onChildChanged(link, reason === undefined ? change : { ...change, result: encode(reason) }, at);
+      this.open.onChildChanged(
+        [queue, id],
+        link,
+        reason === undefined ? change : { ...change, result: encode(reason) },
+        at,
+      );
       return;
     }
     if (link === undefined || row === undefined || row.pendingCount === 0) return;
     const { parent, position, onDead } = link;
-    const { status: previous } = this.children.get(parent, position) as ChildRecord;
+    const { status: previous } = this.children.findLinked([queue, id], link) ?? {};
     // A completed child that runs again no longer affects its parent.
-    if (previous === 'completed') return;
+    if (previous === undefined || previous === 'completed') return;
     const record = { queue, id, ...this.#limitResult(change, row) };
     this.children.put(parent, position, record);
     const pendingCount = row.pendingCount - countPending(previous, onDead) + countPending(record.status, onDead);

@@ -132,10 +132,10 @@ export class OpenFlows {
 
   /** Attaches a new or existing job. `result` is that of a completed job. `releaseIfDone` must follow. */
   attach([queue, id]: JobKey, key: string, parent: JobKey, onDead: OpenChildPolicy, result: Buffer | null): void {
-    const { links, parents } = this.#tables;
+    const { links, parents, children } = this.#tables;
     const link = links.get(queue, id);
-    const position =
-      link !== undefined && isSameJob(link.parent, parent) ? link.position : (parents.get(...parent)?.childCount ?? 0);
+    const isAttached = link !== undefined && isSameJob(link.parent, parent) && children.findLinked([queue, id], link);
+    const position = isAttached ? link.position : (parents.get(...parent)?.childCount ?? 0);
     links.put(queue, id, { parent, position, onDead }, link === undefined);
     const state = this.#stateOf([queue, id]);
     const status = state === undefined ? 'completed' : state === 'dead' ? state : 'live';
@@ -159,8 +159,10 @@ export class OpenFlows {
   }
 
   /** Applies a child's new status. `result` is the result of a completed child, or the encoded failure of a dead one. */
-  onChildChanged({ parent, position, onDead }: ChildLink, change: ChildStatus, at: Instant): void {
-    const record = this.#tables.children.get(parent, position) as ChildRecord;
+  onChildChanged(child: JobKey, link: ChildLink, change: ChildStatus, at: Instant): void {
+    const { parent, position, onDead } = link;
+    const record = this.#tables.children.findLinked(child, link);
+    if (record === undefined) return;
     const { status } = change;
     // The parent keeps the outcome of a child that is removed afterwards.
     if (status === 'removed' && record.standing !== 'unprocessed' && record.standing !== 'none') return;

@@ -93,12 +93,12 @@ export class MessageLifecycle extends QueueStores {
     id: number,
     { body, options }: NewJob,
     record: StateRecord,
-    deliveries: number,
+    { deliveries, generation }: { readonly deliveries: number; readonly generation: number | undefined },
     at: Instant,
   ): void {
     const { priority = PRIORITY.normal, group = '' } = options;
     const isDead = stateOf(record.bits) === STATES.dead;
-    const bits = this.deliveryNumbers.restore(queue, id, record.bits, deliveries);
+    const bits = this.deliveryNumbers.restore(queue, id, record.bits, deliveries, generation);
     this.messages.getOrCreate(queue).insert(id, body, priority, { ...record, bits });
     this.chunks.hold(queue, id, 'body', body, isDead ? 'dead' : 'unfinished');
     if (group !== '') {
@@ -122,7 +122,7 @@ export class MessageLifecycle extends QueueStores {
     const { id } = location;
     this.#recordDelivery(name, id, at.time, at);
     const record = location.page.recordAt(location.slot);
-    const previousBits = at.hasTimestamp ? deliveryNumbers.wrapCounterIfFull(name, id, record.bits) : record.bits;
+    const previousBits = at.hasTimestamp ? deliveryNumbers.prepareDelivery(name, id, record.bits, at) : record.bits;
     const bits = markDelivered(previousBits, worker === undefined ? STATES.reserved : STATES.taken);
     const { session = 0, visibility_ms = 0 } = worker ?? {};
     const mustConfirm = at.hasTimestamp && worker !== undefined;
@@ -139,7 +139,7 @@ export class MessageLifecycle extends QueueStores {
     // A message that needs no acknowledgement unblocks its message group on delivery.
     else this.#advanceGroup(name, this.groups.leave(name, id, true));
     const delivery = deliveryNumbers.lastNumber(name, id, bits);
-    if (delivery > 1) counts.redeliveries++;
+    if (deliveryNumbers.countOf(name, id, bits) > 1) counts.redeliveries++;
     return [delivery, failuresOf(bits)];
   }
 
@@ -243,7 +243,8 @@ export class MessageLifecycle extends QueueStores {
     const { body, priority, group, deliveries, created } = this.retention.takeCompleted(queue, id);
     const messageQueue = this.messages.getOrCreate(queue);
     // The delivery numbers continue, so that no receipt of the first run is valid for the second.
-    const bits = this.deliveryNumbers.restore(queue, id, NEW_MESSAGE_BITS, deliveries);
+    const { count, generation } = this.deliveryNumbers.split(deliveries);
+    const bits = this.deliveryNumbers.restore(queue, id, NEW_MESSAGE_BITS, count, generation);
     this.completingDeliveries.put(queue, id, deliveries);
     messageQueue.insert(id, body as Buffer, priority, { ...NEW_RECORD, bits });
     this.chunks.release(queue, id, 'result');

@@ -103,7 +103,7 @@ export abstract class QueueStores {
     );
     this.quarantine = new PoisonQuarantine(tables);
     this.ids = new MessageIds(tables);
-    this.deliveryNumbers = new DeliveryNumbers(tables);
+    this.deliveryNumbers = new DeliveryNumbers(tables, this.ids.floor);
     this.deadLetterReasons = new DeadLetterReasons(tables, limits);
     this.events = new JobEvents(tables, limits, this);
     this.inFlightRemovals = new InFlightRemovals(tables, this.events.changes);

@@ -1,5 +1,7 @@
 /** Describes the queues of a shard from a backup as the records of `queue.restore`. It only reads the state. */
+
 import type { QueueOutline, RestoreStep } from '../../../../protocol/backup/export-stream.js';
+import { isSingleDate } from '../../../../protocol/cron/pattern.js';
 import { decode } from '../../../../protocol/encoding/codec.js';
 import { type ChunkedValue, encodeReference } from '../../../../protocol/schema/chunked-values.js';
 import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
@@ -20,6 +22,7 @@ import {
 import { getOrInsert } from '../../../../protocol/util/maps.js';
 import { RULES_V5 } from '../../../engine/rules.js';
 import type { Instant } from '../../../engine/service.js';
+import type { MessageLocation } from '../../messages/backlog.js';
 import type { StateRecord } from '../../messages/message-page.js';
 import { parseBacklogName } from '../../messages/message-queue.js';
 import { BLOCKED_DUE_TIME, failuresOf, hasExpiry, isUnconfirmed, STATES, stateOf } from '../../messages/state-bits.js';
@@ -27,8 +30,10 @@ import { storedQueueNames } from '../commands/queries.js';
 import { isSameJob } from '../flows/open-flows.js';
 import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
 import type { ShardQueueService } from '../queues.js';
-import { type FinishedJob, type FinishedState, NEWEST, OLDEST } from '../retention/finished-lists.js';
+import { type FinishedJob, type FinishedState, type ListEnd, NEWEST, OLDEST } from '../retention/finished-lists.js';
 import type { RetainedJob } from '../retention/retained-jobs.js';
+import type { StoredSchedule } from '../schedules/schedule-row.js';
+import { DUE_UNPLANNED } from '../schedules/schedule-timing.js';
 
 interface StoredMessage extends StateRecord {
   readonly id: number;
@@ -39,6 +44,8 @@ interface StoredMessage extends StateRecord {
 /** A record or an upload. `null` keeps the position of a record that has expired, which a repeated restore relies on. */
 type Item = RestoreRecord | readonly ['upload', queue: string, ArgumentOf<'queue.upload'>] | null;
 type Items<R = void> = Generator<Item, R, undefined>;
+
+const CACHED_BODY_BYTES_MAX = 64 << 20;
 
 export class QueueExporter {
   readonly #queues: ShardQueueService;
@@ -70,18 +77,27 @@ export class QueueExporter {
   }
 
   queueNames(): Set<string> {
-    return new Set(storedQueueNames(this.#lifecycle, this.#queues.schedules).flatMap((names) => [...names]));
+    const stored = storedQueueNames(this.#lifecycle, this.#queues.schedules).flatMap((names) => [...names]);
+    return new Set([...stored, ...this.#lifecycle.messages.suspendedQueues]);
+  }
+
+  /** True if the backup was taken during a restore of the queue. */
+  isPartial(queue: string): boolean {
+    return this.#lifecycle.restores.isRestoring(queue);
   }
 
   outline(queue: string): QueueOutline {
     const { ids, events, quarantine, dedupWindow } = this.#lifecycle;
-    const counts = { jobs: 0, expired_jobs: 0, quarantines: 0 };
+    const counts = { jobs: 0, expired_jobs: 0, quarantines: 0, missed_runs: 0 };
     const count = (isExpired: boolean) => counts[isExpired ? 'expired_jobs' : 'jobs']++;
     for (const message of this.#messagesOf(queue)) {
       count(this.#hasExpired(queue, message));
       if (quarantine.has(queue, message.id)) counts.quarantines++;
     }
     for (const [, , expiry] of this.#completedJobsOf(queue)) count(expiry <= this.#today);
+    for (const [, { cron, skipsMissed }, left_ms] of this.#queues.schedules.listForQueue(queue, '', this.#takenAt))
+      if (left_ms !== null && this.#takenAt.date + left_ms < this.#today && (skipsMissed || !isSingleDate(cron)))
+        counts.missed_runs++;
     const { firstEventNumber, lastEventNumber } = events.eventRangeOf(queue);
     return {
       queue,
@@ -100,10 +116,55 @@ export class QueueExporter {
     // The positions of the second stage follow any number of jobs.
     let position = stage === 'jobs' ? 1 : 2 ** 48;
     for (const item of stage === 'jobs' ? this.#exportJobs(queue) : this.#exportLinks(queue)) {
-      if (item?.[0] === 'upload') yield ['upload', position, item[1], item[2]];
-      else if (item === null) position++;
-      else yield ['record', position++, item];
+      if (item !== null) yield toStep(position, item);
+      if (item?.[0] !== 'upload') position++;
     }
+  }
+
+  /** Yields the jobs that have not expired, in the order of `mergeSteps`. */
+  *mergeCandidates(queue: string): Iterable<readonly [id: number, isInFlow: boolean]> {
+    for (const [id] of this.#mergedJobsOf(queue)) yield [id, this.#isInFlow(queue, id)];
+  }
+
+  /** The position of a job's steps is its ID, and that of a schedule is 0. */
+  *mergeSteps(queue: string): Iterable<RestoreStep> {
+    for (const [id, items] of this.#mergedJobsOf(queue))
+      if (!this.#isInFlow(queue, id)) for (const item of items) if (item !== null) yield toStep(id, item);
+    for (const record of this.#exportSchedules(queue)) yield toStep(0, record);
+  }
+
+  /** A merge adds each finished job as the oldest one, so those go newest first. */
+  *#mergedJobsOf(queue: string): Iterable<readonly [id: number, items: Items]> {
+    const { retention } = this.#lifecycle;
+    for (const message of this.#messagesInGroupOrder(queue))
+      if (retention.lists.get(queue, message.id) === undefined && !this.#hasExpired(queue, message))
+        yield [message.id, this.#exportWholeMessage(queue, message.id, message)];
+    for (const [id, job] of this.#finishedJobsOf(queue, 'dead', NEWEST))
+      if (retention.expiryOf(queue, job) > this.#today) yield [id, this.#exportWholeMessage(queue, id)];
+    for (const [id, finishedAt, expiry, load] of this.#completedJobsOf(queue, NEWEST))
+      if (expiry > this.#today) yield [id, this.#exportCompleted(queue, id, finishedAt, load)];
+  }
+
+  *#exportWholeMessage(queue: string, id: number, message = this.#loadMessage(queue, id)): Items {
+    yield* this.#exportMessage(queue, message);
+    const [key, latest] = this.#lifecycle.uniqueJobs.keyOf(queue, id) ?? [];
+    if (key !== undefined) yield ['unique', [id, key, latest === undefined ? null : this.#toUnix(latest)]];
+    if (stateOf(message.bits) === STATES.dead) yield this.#deadRecordOf(queue, id);
+  }
+
+  #loadMessage(queue: string, id: number): StoredMessage {
+    const { messages } = this.#lifecycle;
+    messages.evictBodies(CACHED_BODY_BYTES_MAX);
+    const location = this.#lifecycle.locate(queue, id) as MessageLocation;
+    const { backlog, page, slot } = location;
+    const { priority } = parseBacklogName(backlog.name);
+    return { ...page.recordAt(slot), id, priority, body: backlog.bodyOf(page, slot) };
+  }
+
+  #isInFlow(queue: string, id: number): boolean {
+    const { links, parents } = this.#queues.flows;
+    const link = links.get(queue, id);
+    return (parents.get(queue, id) ?? (link && parents.get(...link.parent))) !== undefined;
   }
 
   /** An early release stored settings that are now out of range. */
@@ -118,36 +179,40 @@ export class QueueExporter {
       });
   }
 
-  *#exportJobs(queue: string): Items {
-    const { groups, uniqueJobs, retention, deadLetterReasons } = this.#lifecycle;
-    // The first job that joins a message group runs first, but a redriven job can have a lower ID than that job.
+  /** The first job that joins a message group runs first, but a redriven job can have a lower ID than that job. */
+  *#messagesInGroupOrder(queue: string): Iterable<StoredMessage> {
+    const { groups } = this.#lifecycle;
     const isRedriven = ({ id }: StoredMessage) =>
       groups.blockReasonOf(queue, id) !== undefined && id < (groups.activeIdOf(queue, groups.groupOf(queue, id)) ?? 0);
     for (const redriven of [false, true])
-      for (const message of this.#messagesOf(queue))
-        if (isRedriven(message) === redriven)
-          yield* this.#unlessExpired(
-            queue,
-            message.id,
-            this.#hasExpired(queue, message),
-            this.#exportMessage(queue, message),
-          );
+      for (const message of this.#messagesOf(queue)) if (isRedriven(message) === redriven) yield message;
+  }
+
+  #deadRecordOf(queue: string, id: number): RestoreRecord {
+    const { retention, deadLetterReasons } = this.#lifecycle;
+    const finishedAt = retention.lists.get(queue, id)?.finishedAt ?? deadLetterReasons.failureOf(queue, id)?.failedAt;
+    return ['dead', [id, this.#toUnix(finishedAt ?? this.#takenAt.date)]];
+  }
+
+  *#exportJobs(queue: string): Items {
+    const { uniqueJobs, retention } = this.#lifecycle;
+    for (const message of this.#messagesInGroupOrder(queue))
+      yield* this.#unlessExpired(
+        queue,
+        message.id,
+        this.#hasExpired(queue, message),
+        this.#exportMessage(queue, message),
+      );
     for (const { id, bits } of this.#messagesOf(queue)) {
       for (const [member, key, latest] of uniqueJobs.listFrom(queue, id))
         yield ['unique', [member, key, latest === undefined ? null : this.#toUnix(latest)]];
       // The dead letters from before `RULES_V5` are older than those in the list.
       if (stateOf(bits) === STATES.dead && retention.lists.get(queue, id) === undefined)
-        yield ['dead', [id, this.#toUnix(deadLetterReasons.failureOf(queue, id)?.failedAt ?? this.#takenAt.date)]];
+        yield this.#deadRecordOf(queue, id);
     }
-    for (const [id, { finishedAt }] of this.#finishedJobsOf(queue, 'dead'))
-      yield ['dead', [id, this.#toUnix(finishedAt)]];
+    for (const [id] of this.#finishedJobsOf(queue, 'dead')) yield this.#deadRecordOf(queue, id);
     for (const [id, finishedAt, expiry, load] of this.#completedJobsOf(queue))
-      yield* this.#unlessExpired(
-        queue,
-        id,
-        expiry <= this.#today,
-        this.#exportCompleted(queue, id, finishedAt, load()),
-      );
+      yield* this.#unlessExpired(queue, id, expiry <= this.#today, this.#exportCompleted(queue, id, finishedAt, load));
   }
 
   *#exportMessage(queue: string, message: StoredMessage): Items {
@@ -158,7 +223,7 @@ export class QueueExporter {
     let due = this.#ownDueOf(queue, message);
     if (isRecurring && due <= this.#today) due = this.#today + holder - ((this.#today - due) % holder);
     const fields = this.#commonFields(queue, id, priority, groups.groupOf(queue, id), {
-      deliveries: deliveryNumbers.lastNumber(queue, id, bits),
+      deliveries: deliveryNumbers.countOf(queue, id, bits),
       failures: failuresOf(bits),
       times: [created, started, finished],
       due_at: due > 0 ? this.#toUnix(due) : undefined,
@@ -176,9 +241,10 @@ export class QueueExporter {
     yield ['successor', [id, [yield* this.#copyValue(queue, body), ...rest]]];
   }
 
-  *#exportCompleted(queue: string, id: number, finishedAt: number, job: RetainedJob): Items {
+  *#exportCompleted(queue: string, id: number, finishedAt: number, load: () => RetainedJob): Items {
+    const job = load();
     const fields = this.#commonFields(queue, id, job.priority, job.group, {
-      deliveries: job.deliveries,
+      deliveries: this.#lifecycle.deliveryNumbers.split(job.deliveries).count,
       failures: job.failures,
       times: [job.created, job.started, job.finished],
       finished_at: this.#toUnix(finishedAt),
@@ -220,7 +286,7 @@ export class QueueExporter {
 
   *#exportLinks(queue: string): Items {
     const { partitions, queueThrottles, groupThrottles } = this.#lifecycle;
-    const { flows, schedules } = this.#queues;
+    const { flows } = this.#queues;
     const { date, wall } = this.#takenAt;
     for (const [[parentQueue, id]] of flows.parents.scan([queue, 0])) {
       if (parentQueue !== queue) break;
@@ -232,7 +298,11 @@ export class QueueExporter {
     for (const group of groupThrottles.groupsOf(queue))
       yield* pause(group, groupThrottles.remaining(queue, group, date));
     for (const { priority, partition } of partitions.turnsOf(queue)) yield ['turn', [priority, partition]];
-    for (const [name, schedule, left_ms] of schedules.listForQueue(queue, '', this.#takenAt)) {
+    yield* this.#exportSchedules(queue);
+  }
+
+  *#exportSchedules(queue: string): Generator<RestoreRecord, void, undefined> {
+    for (const [name, schedule, left_ms] of this.#queues.schedules.listForQueue(queue, '', this.#takenAt)) {
       const { body, priority, cron, timezone, every_ms, skipsMissed, startAt, endAt } = schedule;
       yield [
         'schedule',
@@ -240,11 +310,18 @@ export class QueueExporter {
           [name, body, Math.min(priority, PRIORITY.highest), cron, timezone, every_ms, skipsMissed],
           startAt,
           endAt,
-          left_ms === null ? null : this.#toUnix(date + left_ms),
+          this.#nextRunOf(schedule, left_ms),
           schedule.skipsOverlap ? [schedule.lastJobId, schedule.skippedCount] : null,
         ],
       ];
     }
+  }
+
+  /** For a single run, which can be overdue or unplanned in the backup, the result can be earlier than the run. */
+  #nextRunOf({ cron, due, nextRunWallTime }: StoredSchedule, left_ms: number | null): number | null {
+    if (!isSingleDate(cron)) return left_ms === null ? null : this.#toUnix(this.#takenAt.date + left_ms);
+    if (due === DUE_UNPLANNED) return (nextRunWallTime || this.#takenAt.wall) + 1;
+    return nextRunWallTime || null;
   }
 
   *#exportParent(queue: string, id: number): Items {
@@ -343,18 +420,24 @@ export class QueueExporter {
     }
   }
 
-  *#finishedJobsOf(queue: string, state: FinishedState): Iterable<readonly [id: number, job: FinishedJob]> {
+  *#finishedJobsOf(
+    queue: string,
+    state: FinishedState,
+    from: ListEnd = OLDEST,
+  ): Iterable<readonly [id: number, job: FinishedJob]> {
     const { lists } = this.#lifecycle.retention;
-    for (let id = lists.idAt(queue, state, OLDEST); id !== 0; id = lists.neighbourOf(queue, id, NEWEST))
+    const to = from === OLDEST ? NEWEST : OLDEST;
+    for (let id = lists.idAt(queue, state, from); id !== 0; id = lists.neighbourOf(queue, id, to))
       yield [id, lists.get(queue, id) as FinishedJob];
   }
 
-  /** Yields the retained jobs, oldest first. Before `RULES_V5`, they are in their `completed` events. */
+  /** Yields the retained jobs. Before `RULES_V5`, they are in their `completed` events, and the oldest is always first. */
   *#completedJobsOf(
     queue: string,
+    from: ListEnd = OLDEST,
   ): Iterable<[id: number, finishedAt: number, expiry: number, load: () => RetainedJob]> {
     const { retention, events } = this.#lifecycle;
-    for (const [id, job] of this.#finishedJobsOf(queue, 'completed'))
+    for (const [id, job] of this.#finishedJobsOf(queue, 'completed', from))
       yield [
         id,
         job.finishedAt,
@@ -373,6 +456,10 @@ export class QueueExporter {
   #toUnix(date: number): number {
     return Math.max(1, Math.min(this.#takenAt.wall + (date - this.#takenAt.date), Number.MAX_SAFE_INTEGER));
   }
+}
+
+function toStep(position: number, item: NonNullable<Item>): RestoreStep {
+  return item[0] === 'upload' ? ['upload', position, item[1], item[2]] : ['record', position, item];
 }
 
 /** A job that a handler has started no longer expires, and a recurring message only passes its period on. */

@@ -7,6 +7,7 @@
 import { describeTagMismatch } from '../../../../protocol/schema/flow-rules.js';
 import { isLargeResult } from '../../../../protocol/schema/job-results.js';
 import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
+import { toDeliveryNumber } from '../../../../protocol/schema/receipt.js';
 import { PRIORITY } from '../../../../protocol/schema/services/queues/queue-model.js';
 import type {
   RecordOf,
@@ -31,11 +32,19 @@ import { NEVER_EXPIRES } from '../deduplication/recurring-dedup-ids.js';
 import { restoreChild, restoreParent } from '../flows/restored-flows.js';
 import { LARGE_RESULT, type MessageLifecycle } from '../lifecycle/message-lifecycle.js';
 import type { ShardQueueService } from '../queues.js';
+import type { ListEnd } from '../retention/finished-lists.js';
 import { checkIncomingJob, toIncomingJob } from '../successors/new-jobs.js';
+
+export interface RestoreMode {
+  /** The generation of the job's next delivery numbers. Undefined for a restore that began before `RULES_V11`. */
+  readonly generation: number | undefined;
+  /** The end of the list of finished jobs at which a completed job or a dead letter is added. */
+  readonly end: ListEnd;
+}
 
 /** Each function returns a rejection if it can fail. */
 type Appliers = {
-  readonly [K in RestoreRecord[0]]: (queue: string, fields: RecordOf<K>, at: Position) => unknown;
+  readonly [K in RestoreRecord[0]]: (queue: string, fields: RecordOf<K>, at: Position, mode: RestoreMode) => unknown;
 };
 
 /** Converts a Unix time to an `Instant.date`. A time before the start of the shard's timeline becomes that start. */
@@ -56,13 +65,13 @@ export class RecordApplier {
     this.#queues = queues;
     this.#lifecycle = lifecycle;
     this.#appliers = {
-      job: (queue, fields, at) => this.#addJob(queue, fields, at),
+      job: (queue, fields, at, mode) => this.#addJob(queue, fields, at, mode),
       state: (queue, [id, state]) => records.restore(queue, id, { state }),
       log: (queue, [id, log]) => records.restore(queue, id, { log }),
       result: (queue, fields, at) => this.#setResult(queue, fields, at),
       failure: (queue, fields, at) => this.#setFailure(queue, fields, at),
       successor: (queue, fields, at) => this.#setSuccessor(queue, fields, at),
-      dead: (queue, fields, at) => this.#listDeadLetter(queue, fields, at),
+      dead: (queue, fields, at, { end }) => this.#listDeadLetter(queue, fields, at, end),
       unique: (queue, [id, key, latest], at) =>
         lifecycle.uniqueJobs.restore(queue, id, lifecycle.groups.groupOf(queue, id), key, latest && toDate(latest, at)),
       open: (queue, [id]) => {
@@ -82,15 +91,20 @@ export class RecordApplier {
   }
 
   /** Returns an error response if the record has had no effect. */
-  apply(queue: string, [kind, fields]: RestoreRecord, at: Position): Rejection | undefined {
+  apply(queue: string, [kind, fields]: RestoreRecord, at: Position, mode: RestoreMode): Rejection | undefined {
     const { jobTables } = this.#lifecycle;
     if (jobTables.isOverdrawnBy(queue)) return jobDataFullError(queue, jobTables.bytes_max);
     const isAboutJob = kind !== 'job' && kind !== 'pause' && kind !== 'turn' && kind !== 'schedule';
     if (isAboutJob && !this.#lifecycle.hasJob(queue, fields[0])) return undefined;
-    return this.#appliers[kind](queue, fields as never, at) as Rejection | undefined;
+    return this.#appliers[kind](queue, fields as never, at, mode) as Rejection | undefined;
   }
 
-  #addJob(queue: string, [id, state, body, pairs]: RecordOf<'job'>, at: Position): Rejection | undefined {
+  #addJob(
+    queue: string,
+    [id, state, body, pairs]: RecordOf<'job'>,
+    at: Position,
+    { generation, end }: RestoreMode,
+  ): Rejection | undefined {
     const lifecycle = this.#lifecycle;
     const fields = fromPairs(pairs);
     const jobs = parseJobs([[queue, body, fields.options ?? []]]);
@@ -109,8 +123,9 @@ export class RecordApplier {
     if (refusal !== undefined) return refusal;
     const [created = 0, started = 0, finished = 0] = fields.times ?? [];
     const times = { created, started, finished, progressEvent: 0 };
+    const { deliveries = 0 } = fields;
     if (state === 'completed') lifecycle.features.onAdded(queue, id, job.options, at, NO_JOBS);
-    else lifecycle.restore(queue, id, job, toStateRecord(state, fields, at), fields.deliveries ?? 0, at);
+    else lifecycle.restore(queue, id, job, toStateRecord(state, fields, at), { deliveries, generation }, at);
     if (dedupId !== '') lifecycle.recurringDedupIds.add(queue, dedupId, id, NEVER_EXPIRES);
     if (fields.place !== undefined) lifecycle.positions.restore(queue, id, ...fields.place);
     if (state !== 'completed') {
@@ -118,17 +133,17 @@ export class RecordApplier {
       return undefined;
     }
     const { priority = PRIORITY.normal, group = '' } = job.options;
-    const { deliveries = 0, failures = 0, finished_at = at.wall ?? 0, lacks_body } = fields;
+    const { failures = 0, finished_at = at.wall ?? 0, lacks_body } = fields;
     const retained = {
       body: lacks_body ? null : Buffer.from(body),
       result: null,
       priority,
       group,
-      deliveries,
+      deliveries: toDeliveryNumber(generation, deliveries),
       failures,
     };
     lifecycle.chunks.hold(queue, id, 'body', retained.body, 'completed');
-    lifecycle.retention.addCompleted(queue, id, { ...retained, ...times }, toDate(finished_at, at), at);
+    lifecycle.retention.addCompleted(queue, id, { ...retained, ...times }, toDate(finished_at, at), at, end);
     return undefined;
   }
 
@@ -169,11 +184,11 @@ export class RecordApplier {
     return refusal;
   }
 
-  #listDeadLetter(queue: string, [id, finishedAt]: RecordOf<'dead'>, at: Position): void {
+  #listDeadLetter(queue: string, [id, finishedAt]: RecordOf<'dead'>, at: Position, end: ListEnd): void {
     const { messages, retention } = this.#lifecycle;
     const location = this.#lifecycle.locate(queue, id);
     if (location?.page.stateAt(location.slot) !== STATES.dead || retention.lists.get(queue, id) !== undefined) return;
-    retention.addDead(queue, id, messages.getOrCreate(queue).priorityOf(location), toDate(finishedAt, at));
+    retention.addDead(queue, id, messages.getOrCreate(queue).priorityOf(location), toDate(finishedAt, at), end);
   }
 
   #addChild(queue: string, [id, childQueue, childId, status, pairs]: RecordOf<'child'>, at: Position) {

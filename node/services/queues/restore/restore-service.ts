@@ -1,4 +1,5 @@
 /** Handles the operations that copy a queue from a backup. node/docs/design/restore.md explains their order. */
+
 import {
   type FieldsOf,
   findOperation,
@@ -6,10 +7,11 @@ import {
   type OperationName,
 } from '../../../../protocol/schema/operations.js';
 import { QUEUE_NAMING, queueOrDefault } from '../../../../protocol/schema/services/queues/queue-model.js';
-import { QUEUE_RESTORE_SERVICE } from '../../../../protocol/schema/services/queues/queue-restore.js';
+import { type MergeOutcome, QUEUE_RESTORE_SERVICE } from '../../../../protocol/schema/services/queues/queue-restore.js';
 import { cliNameOf, QUEUE_DEFAULTS } from '../../../../protocol/schema/services/queues/queue-settings.js';
-import { hasBudget } from '../../../engine/entry-budget.js';
+import { hasBudget, withinBudget } from '../../../engine/entry-budget.js';
 import { NULL_VALUE, readArgument } from '../../../engine/fast-codec.js';
+import { RULES_V11 } from '../../../engine/rules.js';
 import {
   encodeResult,
   type GroupService,
@@ -25,6 +27,8 @@ import { withQueueName } from '../commands/commands.js';
 import type { RestoreMark } from '../core/restore-marks.js';
 import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
 import type { ShardQueueService } from '../queues.js';
+import { NEWEST } from '../retention/finished-lists.js';
+import { JobMerger } from './job-merger.js';
 import { RecordApplier } from './record-applier.js';
 
 /**
@@ -38,7 +42,7 @@ const ALLOWED_OPERATIONS: ReadonlySet<number> = new Set(
       ...['queue.start', 'queue.extend', 'queue.progress', 'queue.ack', 'queue.finish'],
       ...['queue.nack', 'queue.fail', 'queue.reject', 'queue.return'],
       ...['queue.upload', 'queue.release_value', 'queue.unschedule', 'queue.empty'],
-      ...Object.keys(QUEUE_RESTORE_SERVICE.operations),
+      ...['queue.restore_begin', 'queue.restore', 'queue.restore_end'],
     ] as OperationName[]
   ).map((name) => OPERATIONS[name].number),
 );
@@ -51,11 +55,13 @@ export class QueueRestoreService implements GroupService<typeof QUEUE_RESTORE_SE
   readonly #queues: ShardQueueService;
   readonly #lifecycle: MessageLifecycle;
   readonly #applier: RecordApplier;
+  readonly #merger: JobMerger;
 
   constructor(queues: ShardQueueService) {
     this.#queues = queues;
     this.#lifecycle = queues.lifecycle;
     this.#applier = new RecordApplier(queues);
+    this.#merger = new JobMerger(queues, this.#applier);
     this.handlers = {
       'queue.restore_check': withQueueName((argument, queue) => {
         const mark = this.#findMark(queue, argument.archive);
@@ -68,6 +74,13 @@ export class QueueRestoreService implements GroupService<typeof QUEUE_RESTORE_SE
         queues.runOnQueue(command, at, effects, 'marked', (context) => this.#apply(argument, context)),
       'queue.restore_end': (argument, command, at, effects) =>
         queues.runOnQueue(command, at, effects, 'ownFirst', (context) => this.#end(argument, context)),
+      'queue.merge_check': withQueueName(
+        ({ ids }, queue) =>
+          this.#lifecycle.restores.refuse(queue) ??
+          encodeResult(ids.filter((id) => !this.#lifecycle.hasJob(queue, id))),
+      ),
+      'queue.merge': (argument, command, at, effects) =>
+        queues.runOnQueue(command, at, effects, 'ownFirst', (context) => this.#merge(argument, context)),
     };
   }
 
@@ -105,7 +118,7 @@ export class QueueRestoreService implements GroupService<typeof QUEUE_RESTORE_SE
 
   #begin(argument: FieldsOf<'queue.restore_begin'>, { queue, at }: Context): OutcomeOf<'queue.restore_begin'> {
     const { archive, settings, last_id } = argument;
-    const { restores, limits, ids } = this.#lifecycle;
+    const { restores, limits, ids, deliveryNumbers } = this.#lifecycle;
     let mark = this.#findMark(queue, archive);
     if (mark === undefined) {
       if (restores.table.size >= limits.queues_max)
@@ -114,6 +127,7 @@ export class QueueRestoreService implements GroupService<typeof QUEUE_RESTORE_SE
         this.#findConflict(queue, argument) ?? this.#lifecycle.settings.update(queue, Object.fromEntries(settings), at);
       if (refusal !== undefined) return refusal;
       ids.reserve(queue, last_id);
+      if (at.rulesVersion >= RULES_V11) deliveryNumbers.beginGeneration(queue, at);
       mark = { archive, phase: 'preparing', cursor: 0, nextLink: ['', 0] };
     }
     if (mark.phase === 'preparing') {
@@ -145,12 +159,13 @@ export class QueueRestoreService implements GroupService<typeof QUEUE_RESTORE_SE
     if (mark === undefined || mark.phase === 'preparing' || mark.cursor < knownCursor) return rejectDeleted(queue);
     let { cursor } = mark;
     let steps = 0;
+    const mode = { generation: this.#lifecycle.deliveryNumbers.lastGenerationOf(queue), end: NEWEST } as const;
     for (const [position, record] of records) {
       if (position <= cursor) continue;
       if (mark.phase === 'ended') return rejectDeleted(queue);
       // Without the time of day, the times in a record cannot be converted. The caller sends the rest again.
       if (!at.wall || !hasBudget(at, steps++)) break;
-      const refusal = this.#applier.apply(queue, record, at);
+      const refusal = this.#applier.apply(queue, record, at, mode);
       if (refusal !== undefined && cursor === mark.cursor) return refusal;
       if (refusal !== undefined) break;
       cursor = position;
@@ -168,6 +183,23 @@ export class QueueRestoreService implements GroupService<typeof QUEUE_RESTORE_SE
     if (forget) table.delete(queue);
     else table.put(queue, { ...mark, phase: 'ended' });
     return result(NULL_VALUE);
+  }
+
+  #merge(argument: FieldsOf<'queue.merge'>, { queue, at }: Context): OutcomeOf<'queue.merge'> {
+    const { restores, deliveryNumbers } = this.#lifecycle;
+    const restoring = restores.refuse(queue);
+    if (restoring !== undefined) return restoring;
+    const generation = argument.generation ?? deliveryNumbers.beginGeneration(queue, at);
+    const outcomes: MergeOutcome[] = [];
+    for (const entry of at.wall ? withinBudget(at, argument.entries) : []) {
+      const outcome = this.#merger.merge(queue, entry, generation, at);
+      if (typeof outcome !== 'string' && outcomes.length === 0) return outcome;
+      if (typeof outcome !== 'string') break;
+      outcomes.push(outcome);
+      // The next jobs of its message group must not overtake it.
+      if (outcome === 'busy') break;
+    }
+    return encodeResult([generation, outcomes]);
   }
 }
 

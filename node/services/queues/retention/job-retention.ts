@@ -147,6 +147,12 @@ export class JobRetention implements JobFeature {
     return job.finishedAt + (this.#limitsOf(classOf(queue, job)).age_ms || UNLIMITED);
   }
 
+  /** True if the job has finished, and is about to be dropped. It must be the oldest job of its list. */
+  exceedsRetention(queue: string, id: number, { date }: Instant): boolean {
+    const job = this.lists.get(queue, id);
+    return job !== undefined && (this.#dueTimes.get(classOf(queue, job)) ?? UNLIMITED) <= date;
+  }
+
   /** Retains a job that `willRetain` has accepted. `end` is `OLDEST` for a job that finished under an earlier release. */
   addCompleted(
     queue: string,

@@ -19,6 +19,7 @@ export interface RetainedJob extends JobTimeline {
   readonly result: Buffer | null;
   readonly priority: number;
   readonly group: string;
+  /** The number of the last delivery (see `DeliveryNumbers.split`). */
   readonly deliveries: number;
   readonly failures: number;
 }

@@ -1,7 +1,8 @@
 /** Computes when a schedule is due. `schedules.ts` explains the two clocks. */
 
+import { isSingleDate } from '../../../../protocol/cron/pattern.js';
 import type { ScheduleState } from '../../../../protocol/schema/services/queues/schedules.js';
-import { RULES_V4 } from '../../../engine/rules.js';
+import { RULES_V4, RULES_V11 } from '../../../engine/rules.js';
 import type { Instant, Position } from '../../../engine/service.js';
 
 /** Runs that are at most this overdue are all produced, so a leader change loses none. Older runs merge into one. */
@@ -62,18 +63,23 @@ export function cursorAfterSet(
   return { changedAtIndex, due: NEVER_DUE, nextRunWallTime: first, wallPlan: { lastRunAt: 0, problem: '' } };
 }
 
-/** Keeps the rhythm of a schedule that was just set, and skips the runs before the present time. */
-export function cursorAfterRestore(
-  schedule: TimedSchedule,
-  nextAt: number | null,
-  { date, wall = 0 }: Instant,
-): ScheduleCursor {
+/** Keeps the rhythm of a schedule that was just set, and skips the runs before the present time, except a single one. */
+export function cursorAfterRestore(schedule: TimedSchedule, nextAt: number | null, at: Instant): ScheduleCursor {
   const { changedAtIndex, every_ms, startAt } = schedule;
+  const { date, wall = 0 } = at;
+  // The leader plans the first run after `nextRunWallTime`, even if that run is overdue.
+  if (nextAt !== null && keepsOverdueRun(schedule, at))
+    return { changedAtIndex, due: DUE_UNPLANNED, nextRunWallTime: Math.max(1, nextAt - 1) };
   // A cron expression and a start are times of day, which need no conversion.
   if (every_ms === 0 || (nextAt === startAt && startAt > wall)) return schedule;
   if (nextAt === null) return stoppedCursor(schedule);
   const left_ms = nextAt >= wall ? nextAt - wall : every_ms - ((wall - nextAt) % every_ms);
   return { changedAtIndex, due: Math.max(1, addClamped(date, left_ms)), nextRunWallTime: 0 };
+}
+
+/** True if a restore must not skip the schedule's run, because no other run follows it. */
+export function keepsOverdueRun({ cron }: ScheduleTimes, { rulesVersion }: Instant): boolean {
+  return isSingleDate(cron) && rulesVersion >= RULES_V11;
 }
 
 /** Returns the run that follows a due run. `isMissed`: the due run is skipped, because it is too late. */

@@ -41,6 +41,7 @@ import {
   DUE_UNPLANNED,
   dueWallTimeOf,
   isNextRunAfterEnd,
+  keepsOverdueRun,
   lastRunOf,
   NEVER_DUE,
   stoppedCursor,
@@ -49,6 +50,8 @@ import {
 
 /** A run that is more overdue than this counts as missed: the cluster was down, or the shard had no leader. */
 const RUN_MISSED_AFTER_MS = 60_000;
+/** How long a single run is postponed each time, while its queue is being restored. */
+const RESTORE_WAIT_MS = 1000;
 /** Limits on the schedules that one log entry runs, by count and body bytes. The next entry continues. */
 const RUNS_PER_ENTRY_MAX = 1000;
 const RUN_BYTES_PER_ENTRY_MAX = 4 << 20;
@@ -320,6 +323,8 @@ export class Schedules {
     const isMissed = skipsMissed && overdue_ms > RUN_MISSED_AFTER_MS;
     const cursor = cursorAfterRun(schedule, overdue_ms, isMissed, at);
     if (isMissed) return cursor;
+    if (this.#messages.suspendedQueues.has(queue) && keepsOverdueRun(schedule, at))
+      return { wallPlan: schedule.wallPlan, nextRunWallTime: addClamped(at.wall ?? 0, RESTORE_WAIT_MS) };
     if (skipsOverlap && this.#isUnfinished(queue, lastJobId)) return { ...cursor, skippedCount: skippedCount + 1 };
     const id = produce();
     return skipsOverlap ? { ...cursor, lastJobId: id ?? lastJobId } : cursor;

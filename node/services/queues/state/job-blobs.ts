@@ -49,6 +49,10 @@ export class JobBlobs {
     return this.#discarded.size > 0;
   }
 
+  isDiscarding(queue: string, id: number): boolean {
+    return this.hasDiscarded && this.#discarded.get([queue, id]) !== undefined;
+  }
+
   get bytes(): number {
     return this.#heads.bytes + this.#large.bytes;
   }

@@ -195,6 +195,11 @@ export class JobRecords implements JobFeature {
     return this.stateOf(queue, id).map(([name, entries]) => [name === 'state' ? 'saved_state' : name, entries]);
   }
 
+  /** True while a large value of a deleted job waits for its deletion. */
+  isDiscarding(queue: string, id: number): boolean {
+    return [this.#states, this.#logs, this.#results].some((blobs) => blobs.isDiscarding(queue, id));
+  }
+
   deadline(): number {
     return this.#states.hasDiscarded || this.#logs.hasDiscarded || this.#results.hasDiscarded
       ? 0

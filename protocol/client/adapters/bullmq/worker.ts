@@ -7,6 +7,7 @@ import { clipText } from '../../../encoding/fields.js';
 import { encodeValue } from '../../../encoding/user-value.js';
 import { parseReference } from '../../../schema/chunked-values.js';
 import { fromPairs, toPairs } from '../../../schema/primitives/named-values.js';
+import { deliveryCountOf } from '../../../schema/receipt.js';
 import { type BullMQSettlement, REFUSALS, type SettlementFields } from '../../../schema/services/queues/bullmq.js';
 import { type BullMQState, workerIdOf } from '../../../schema/services/queues/bullmq-format.js';
 import { JOB_DELIVERY } from '../../../schema/services/queues/queue-fields.js';
@@ -143,7 +144,11 @@ export function createWorkerMethods(
     if (workerName) json.processedBy = workerName;
     if (failed_child) json.deferredFailure = describeFailedChild(queue, failed_child);
     if (failures > (saved.failuresSeen ?? 0)) {
-      if (!options.skipStalledCheck && saved.stallReported !== delivery - 1 && stalledIds.length < STALLED_IDS_MAX)
+      if (
+        !options.skipStalledCheck &&
+        saved.stallReported !== deliveryCountOf(delivery) - 1 &&
+        stalledIds.length < STALLED_IDS_MAX
+      )
         stalledIds.push(jobId);
       if (json.stalledCounter > maxStalledCount && json.repeatJobKey === undefined)
         json.deferredFailure = 'job stalled more than allowable limit';

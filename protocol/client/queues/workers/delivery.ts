@@ -10,7 +10,7 @@ import { CallbackTimer } from '../../../platform/timer-heap.js';
 import { parseReference } from '../../../schema/chunked-values.js';
 import { type ArgumentOf, OPERATIONS } from '../../../schema/operations.js';
 import { fromPairs, toPairs } from '../../../schema/primitives/named-values.js';
-import { formatReceipt } from '../../../schema/receipt.js';
+import { deliveryCountOf, formatReceipt } from '../../../schema/receipt.js';
 import type { RequestDestination } from '../../../schema/routing.js';
 import type { JobUpdate, JobUpdateField, SavedStateField } from '../../../schema/services/queues/job-updates.js';
 import type { AddressedJob } from '../../../schema/services/queues/jobs.js';
@@ -106,7 +106,7 @@ export class Delivery<Job> implements Message<Job> {
     this.id = id;
     this.#reference = parseReference(body) && Buffer.from(body);
     this.body = (this.#reference ? undefined : decodeBody(body)) as Job;
-    this.deliveries = delivery;
+    this.deliveries = deliveryCountOf(delivery);
     this.failures = failures;
     this.headers = decodeHeaders(properties);
     this.needsResult = properties?.some(([name]) => name === 'needs_result') ?? false;
@@ -140,9 +140,13 @@ export class Delivery<Job> implements Message<Job> {
     return this.#property<number>('max_deliver') ?? QUEUE_DEFAULTS.max_deliver;
   }
 
+  get deliveryNumber(): number {
+    return this.#deliveryKey[1];
+  }
+
   get receipt(): string {
     const { group, name } = this.target;
-    return formatReceipt({ group, queue: name, id: this.id, delivery: this.deliveries });
+    return formatReceipt({ group, queue: name, id: this.id, delivery: this.deliveryNumber });
   }
 
   get needsDownload(): boolean {
@@ -384,7 +388,7 @@ export class Delivery<Job> implements Message<Job> {
     // Without the receipt, a stale worker could read the sleep of a later delivery, and skip it before its end.
     const receipt: ArgumentOf<'queue.state'> = [
       ['id', this.id],
-      ['delivery', this.deliveries],
+      ['delivery', this.deliveryNumber],
     ];
     const fields =
       delivered === null
@@ -401,7 +405,7 @@ export class Delivery<Job> implements Message<Job> {
   /** Changes the job unless it was redelivered. A failure does not undo an ack or nack that is under way. */
   protected async sendUpdate(change: JobUpdate, options: CallOptions | undefined, policy?: CommandPolicy) {
     const { connection, target } = this.#context;
-    const argument = toPairs<JobUpdateField>({ id: this.id, delivery: this.deliveries, ...change });
+    const argument = toPairs<JobUpdateField>({ id: this.id, delivery: this.deliveryNumber, ...change });
     try {
       return fromPairs(await connection.request(target, 'queue.update', argument, options, policy));
     } catch (error) {
@@ -433,7 +437,7 @@ export class Delivery<Job> implements Message<Job> {
         connection.request(
           target,
           'queue.spawn',
-          [this.id, this.deliveries, counts, traced],
+          [this.id, this.deliveryNumber, counts, traced],
           callOptions,
           Delivery.settlementPolicy([this], RELEASE_POLICY),
         ),

@@ -160,7 +160,7 @@ export class JobFetcher<Job> {
     // Confirm the arrival of jobs before their handlers run, because a handler can block the event loop or crash.
     const policy = { confirmsEagerly: true, onPending: () => this.#onPending(jobs), toResult };
     const argument: ArgumentOf<'queue.work'> = [
-      jobs.map(({ task, result }) => [task.id, task.deliveries, result]),
+      jobs.map(({ task, result }) => [task.id, task.deliveryNumber, result]),
       limit,
       wait_ms,
       prefetches ? PREFETCH_TIMES_MS.reserved : this.#visibility_ms,

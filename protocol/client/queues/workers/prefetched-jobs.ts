@@ -64,7 +64,7 @@ export class PrefetchedJobs<Job> {
     if (this.#timer.slot === UNSET_SLOT) connection.timers.set(this.#timer, first.expiresAt_ms - now_ms, now_ms);
     if (count <= 0) return NO_TASKS;
     const tasks = this.#remove(count);
-    const body = encode([tasks.map(({ id, deliveries }) => [id, deliveries]), this.#visibility_ms]);
+    const body = encode([tasks.map(({ id, deliveryNumber }) => [id, deliveryNumber]), this.#visibility_ms]);
     lane.sendUnsequenced({ operation: OPERATIONS['queue.start'].number, name: target.name, body });
     return tasks;
   }

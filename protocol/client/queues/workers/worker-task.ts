@@ -299,7 +299,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
 
   async #sendProgress(value: Buffer, options: CallOptions | undefined): Promise<void> {
     const { connection, target } = this.#context;
-    const argument: ArgumentOf<'queue.progress'> = [this.id, this.deliveries, checkJobValueSize('progress', value)];
+    const argument: ArgumentOf<'queue.progress'> = [this.id, this.deliveryNumber, checkJobValueSize('progress', value)];
     try {
       await connection.request(target, 'queue.progress', argument, options);
     } catch (error) {

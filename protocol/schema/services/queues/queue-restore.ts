@@ -21,10 +21,12 @@ import { identifier, opaqueBytes, quantity, ranged } from '../../primitives/boun
 import { namedFields, namedValue, namedValues, type ValuesByName } from '../../primitives/named-values.js';
 import { param, params } from '../../primitives/params.js';
 import { OPERATE_ACCESS } from '../../primitives/permissions.js';
+import { GENERATION_COUNT } from '../../receipt.js';
 import { ARCHIVE } from '../backups.js';
 import { command, limit, read } from '../service.js';
 import { BULLMQ_JOB } from './bullmq.js';
 import { CHILD_STANDINGS, OPEN_CHILD_POLICIES } from './flows.js';
+import { VALUE_ID_LENGTH } from './job-chunks.js';
 import { JOB_OPTIONS } from './job-options.js';
 import { LOG_LINES, SAVED_STATE } from './job-updates.js';
 import { body, name, priority, reason, SCHEDULE, stackTrace } from './queue-fields.js';
@@ -33,7 +35,10 @@ import { SETTING_CHANGES } from './queue-settings.js';
 import { SCHEDULE_TIME_MAX } from './schedules.js';
 
 const limits = {
-  restore_records_max: limit(1000, 'Records in one `queue.restore`.'),
+  restore_records_max: limit(
+    1000,
+    'Records in one `queue.restore`, and jobs in one `queue.merge` or `queue.merge_check`.',
+  ),
 };
 
 /** Leaves half of the safe integers to the counters that a restore raises. */
@@ -85,9 +90,8 @@ const PARENT_FIELDS = namedFields({
 
 const scheduleTime = ranged('time', u53, 0, SCHEDULE_TIME_MAX);
 
-/** node/docs/design/restore.md describes each kind of record. */
-const RECORD = namedValue({
-  job: tuple(id, oneOf('waiting', 'dead', 'completed'), body, JOB_FIELDS),
+const JOB = tuple(id, oneOf('waiting', 'dead', 'completed'), body, JOB_FIELDS);
+const JOB_DETAILS = {
   state: tuple(id, SAVED_STATE),
   log: tuple(id, param('lines', LOG_LINES, "the job's whole log")),
   result: tuple(id, param('value', value, 'the result of the completed job')),
@@ -95,12 +99,25 @@ const RECORD = namedValue({
   successor: tuple(id, BULLMQ_JOB),
   dead: tuple(id, time),
   unique: tuple(id, key, orNull(time)),
+};
+const RESTORED_SCHEDULE = tuple(
+  SCHEDULE,
+  scheduleTime,
+  scheduleTime,
+  orNull(time),
+  orNull(tuple(id, quantity('skipped', u53))),
+);
+
+/** node/docs/design/restore.md describes each kind of record. */
+const RECORD = namedValue({
+  job: JOB,
+  ...JOB_DETAILS,
   open: tuple(id),
   child: tuple(id, name, id, oneOf('live', 'completed', 'dead', 'removed'), CHILD_FIELDS),
   parent: tuple(id, PARENT_FIELDS),
   pause: tuple(name, time),
   turn: tuple(priority, name),
-  schedule: tuple(SCHEDULE, scheduleTime, scheduleTime, orNull(time), orNull(tuple(id, quantity('skipped', u53)))),
+  schedule: RESTORED_SCHEDULE,
 });
 
 export type RestoreRecord = FieldValue<typeof RECORD>;
@@ -112,6 +129,21 @@ export type NumberedRecord = readonly [position: number, record: RestoreRecord];
 
 // The annotation keeps the compiler from repeating all kinds of records in the declaration of the operation.
 const RECORDS: Field<NumberedRecord[]> = list(tuple(position, RECORD), limits.restore_records_max.value);
+
+export const MERGED_DETAIL = namedValue(JOB_DETAILS);
+const DETAILS_MAX = Object.keys(JOB_DETAILS).length;
+const MERGE_ENTRY = tuple(
+  namedValue({ job: JOB, schedule: RESTORED_SCHEDULE }),
+  list(MERGED_DETAIL, DETAILS_MAX),
+  list(text(VALUE_ID_LENGTH), DETAILS_MAX),
+);
+const MERGE_OUTCOME = oneOf('merged', 'present', 'expired', 'key_taken', 'busy');
+
+export type MergeEntry = FieldValue<typeof MERGE_ENTRY>;
+export type MergeOutcome = FieldValue<typeof MERGE_OUTCOME>;
+
+const MERGE_ENTRIES: Field<MergeEntry[]> = list(MERGE_ENTRY, limits.restore_records_max.value);
+const IDS = list(id, limits.restore_records_max.value);
 const SETTINGS = param(
   'settings',
   SETTING_CHANGES,
@@ -172,6 +204,38 @@ export const QUEUE_RESTORE_SERVICE = {
       description:
         'Ends the restore of a queue, which then runs its timers and delivers jobs. Result: nil. Fails as `queue.restore` does.',
       text: ({ forget }, queue) => `${queuePrefix(queue)}${forget ? 'forget' : 'end'} restore`,
+    }),
+    'queue.merge_check': read(238, {
+      ...RESTORES_QUEUE,
+      since: 11,
+      audit: 'if forbidden',
+      argument: params(param('ids', IDS, 'the IDs of jobs in the backup')),
+      result: list(u53, limits.restore_records_max.value),
+      description:
+        'Result: the given IDs that the queue neither has nor retains, in their order. Fails with `WRONG_STATE` if the queue is being restored.',
+      text: ({ ids }, queue) => `${queuePrefix(queue)}check merge of ${ids.length} jobs`,
+    }),
+    'queue.merge': command(239, {
+      ...RESTORES_QUEUE,
+      since: 11,
+      audit: 'if forbidden',
+      grows: true,
+      argument: params(
+        param(
+          'generation',
+          orNull(ranged('generation', u32, 0, GENERATION_COUNT - 1)),
+          'the generation of delivery numbers that the first command of this merge has returned, or nil in that command',
+        ),
+        param(
+          'entries',
+          MERGE_ENTRIES,
+          "`[job or schedule record, the job's other records, IDs of uploads that each contain one more of those]`",
+        ),
+      ),
+      result: tuple(u32, list(MERGE_OUTCOME, limits.restore_records_max.value)),
+      description:
+        "Adds jobs and schedules from a backup of this cluster to a queue that keeps running, each with all its records or not at all, as far as the work budget allows. Result: `[generation, the outcome of each examined entry]`. `present`: the queue has or retains the ID, or has the schedule. `expired`: the queue's retention drops the finished job. `key_taken`: another job has its key, unique key or deduplication ID. `busy`: a handler or a deletion is still working on the former job with that ID, and the command has examined no later entry. An entry that fails ends the command too, and its error is the response if it is the first.",
+      text: ({ entries }, queue) => `${queuePrefix(queue)}merge ${entries.length} jobs`,
     }),
   },
 } as const;

@@ -261,6 +261,8 @@ const QUEUES: Record<string, Activity> = {
     while ((await client.command('queue.restore', ['archive', 0, records], target)).value === 0) await sleep(100);
     for (const forget of [false, true]) await client.command('queue.restore_end', ['archive', 1, forget], target);
     await client.queue(name).dequeue();
+    await client.command('queue.merge', [null, [[['job', [1, 'waiting', Buffer.of(1), []]], [], []]]], target);
+    await client.queue(name).dequeue();
   },
   /** A queue's event numbers outlast it, until the shard needs the row for another queue. */
   async eventNumbers({ client, name }) {

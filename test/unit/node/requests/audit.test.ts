@@ -91,7 +91,7 @@ describe('the audit log', () => {
     const routine = privileged.filter((name) => !lines.some(({ action }) => action === name));
     expect(routine).to.have.members([
       ...['session.open', 'file.holds', 'file.copies', 'line.evict', 'line.recall_absent', 'watch.trim'],
-      ...['queue.restore_check', 'queue.restore', 'queue.restore_end'],
+      ...['queue.restore_check', 'queue.restore', 'queue.restore_end', 'queue.merge_check', 'queue.merge'],
     ]);
   });
 

@@ -1,16 +1,12 @@
 /** Sends the commands that restore one queue. node/docs/design/restore.md explains their order. */
+import { counterLevelAt, raiseCounter } from '../../../../protocol/backup/counter-level.js';
 import type { QueueOutline, RestoreStep } from '../../../../protocol/backup/export-stream.js';
-import { LIMITS } from '../../../../protocol/limits.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../../../protocol/schema/operations.js';
-import {
-  type NumberedRecord,
-  QUEUE_RESTORE_SERVICE,
-} from '../../../../protocol/schema/services/queues/queue-restore.js';
+import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
+import type { NumberedRecord } from '../../../../protocol/schema/services/queues/queue-restore.js';
+import { CommandBatch } from './command-batch.js';
 
-const RECORDS_MAX = QUEUE_RESTORE_SERVICE.limits.restore_records_max.value;
-const COMMAND_BYTES_MAX = 500_000;
-/** Leaves room for the items around the records. */
-const COMMAND_ITEMS_MAX = LIMITS.items_max - 100;
+export const UNKNOWN_TIME = "the cluster does not know the time of day: check the nodes' clocks";
 
 export interface RestoreTarget {
   /** Runs a command or a read of the named queue. */
@@ -19,43 +15,40 @@ export interface RestoreTarget {
   wait(attempts: number, problem: string): Promise<void>;
 }
 
-interface PendingRecord {
-  readonly record: NumberedRecord;
-  readonly bytes: number;
-  readonly items: number;
-}
-
 export class QueueRestorer {
   readonly outline: QueueOutline;
   /** What an earlier run with the same backup has left. */
   earlier: 'nothing' | 'begun' | 'filling' | 'ended' = 'nothing';
   readonly #target: RestoreTarget;
   readonly #archive: string;
+  readonly #batch = new CommandBatch<NumberedRecord>((records) => this.#restore(records));
+  #settings: QueueOutline['settings'];
   #cursor = 0;
-  #pending: PendingRecord[] = [];
-  #pendingBytes = 0;
-  #pendingItems = 0;
-  /** Follows what the work budget of one log entry has allowed, because the other records would be logged twice. */
-  #records_max = 100;
 
   constructor(target: RestoreTarget, archive: string, outline: QueueOutline) {
     this.#target = target;
     this.#archive = archive;
     this.outline = outline;
+    this.#settings = outline.settings;
   }
 
   /** @throws ConcordError CONFLICT if the queue has other data */
   async check(): Promise<void> {
-    const mark = await this.#send('queue.restore_check', [this.#archive, this.outline.settings]);
+    // An operator pauses the queue to inspect the restored jobs before they run.
+    if (fromPairs(await this.#send('queue.settings', []))['paused'])
+      this.#settings = [...this.outline.settings.filter(([name]) => name !== 'paused'), ['paused', true]];
+    const mark = await this.#send('queue.restore_check', [this.#archive, this.#settings]);
     const [cursor = 0, hasEnded] = mark ?? [];
     this.#cursor = cursor;
     this.earlier = mark === null ? 'nothing' : hasEnded ? 'ended' : cursor > 0 ? 'filling' : 'begun';
   }
 
-  async begin(): Promise<void> {
-    const { queue, settings, last_id } = this.outline;
+  /** `isForeign`: the backup is of another cluster, whose later job IDs this cluster does not know. */
+  async begin(isForeign = false): Promise<void> {
+    const { queue, last_id: storedId } = this.outline;
+    const last_id = isForeign ? raiseCounter(storedId, counterLevelAt(Date.now())) : storedId;
     for (let attempts = 0; this.earlier === 'nothing' || this.earlier === 'begun';) {
-      const status = await this.#send('queue.restore_begin', [this.#archive, settings, last_id]);
+      const status = await this.#send('queue.restore_begin', [this.#archive, this.#settings, last_id]);
       if (status === 'ready') return;
       if (status === 'waiting')
         await this.#target.wait(
@@ -69,26 +62,12 @@ export class QueueRestorer {
   async add(step: RestoreStep, bytes: number): Promise<void> {
     const [kind, position] = step;
     if (position <= this.#cursor || this.earlier === 'ended') return;
-    if (kind === 'upload') {
-      await this.#target.send('queue.upload', step[3], step[2]);
-      return;
-    }
-    const record: NumberedRecord = [position, step[2]];
-    const items = countItems(record);
-    while (
-      this.#pending.length > 0 &&
-      (this.#pending.length >= this.#records_max ||
-        this.#pendingBytes + bytes > COMMAND_BYTES_MAX ||
-        this.#pendingItems + items > COMMAND_ITEMS_MAX)
-    )
-      await this.#sendPending();
-    this.#pending.push({ record, bytes, items });
-    this.#pendingBytes += bytes;
-    this.#pendingItems += items;
+    if (kind === 'upload') await this.#target.send('queue.upload', step[3], step[2]);
+    else await this.#batch.add([position, step[2]], bytes);
   }
 
-  async flush(): Promise<void> {
-    while (this.#pending.length > 0) await this.#sendPending();
+  flush(): Promise<void> {
+    return this.#batch.flush();
   }
 
   async end(): Promise<void> {
@@ -100,28 +79,17 @@ export class QueueRestorer {
     await this.#send('queue.restore_end', [this.#archive, this.#cursor, true]);
   }
 
-  async #sendPending(): Promise<void> {
-    const records = this.#pending.slice(0, this.#records_max).map(({ record }) => record);
+  /** Returns the number of applied records. */
+  async #restore(records: NumberedRecord[]): Promise<number> {
     const previous = this.#cursor;
     for (let attempts = 1; ; attempts++) {
       this.#cursor = await this.#send('queue.restore', [this.#archive, previous, records]);
-      if (this.#cursor > previous) break;
-      await this.#target.wait(attempts, "the cluster does not know the time of day: check the nodes' clocks");
+      if (this.#cursor > previous) return records.findLastIndex(([position]) => position <= this.#cursor) + 1;
+      await this.#target.wait(attempts, UNKNOWN_TIME);
     }
-    const count = this.#pending.findLastIndex(({ record: [position] }) => position <= this.#cursor) + 1;
-    for (const { bytes, items } of this.#pending.splice(0, count)) {
-      this.#pendingBytes -= bytes;
-      this.#pendingItems -= items;
-    }
-    if (count < records.length) this.#records_max = Math.max(1, count);
-    else if (count === this.#records_max) this.#records_max = Math.min(Math.ceil(count * 1.1), RECORDS_MAX);
   }
 
   #send<N extends OperationName>(operation: N, argument: ArgumentOf<N>): Promise<ResultOf<N>> {
     return this.#target.send(operation, argument, this.outline.queue);
   }
-}
-
-function countItems(value: unknown): number {
-  return Array.isArray(value) ? value.reduce((count: number, item) => count + countItems(item), 1) : 1;
 }

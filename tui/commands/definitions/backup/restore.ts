@@ -1,11 +1,10 @@
 /** The `restore` command, which copies selected queues, keys and files from a backup into the running cluster. */
 import type {
   ExportMessage,
+  ExportRequest,
   ExportSummary,
-  QueueOutline,
   Selection,
 } from '../../../../protocol/backup/export-stream.js';
-import { problemOf } from '../../../../protocol/client/session/calls/call-errors.js';
 import { decode } from '../../../../protocol/encoding/codec.js';
 import { clipText } from '../../../../protocol/encoding/fields.js';
 import { ConcordError } from '../../../../protocol/errors.js';
@@ -15,19 +14,34 @@ import { FrameDecoder } from '../../../../protocol/wire/frame.js';
 import type { CommandCall, CommandOutcome } from '../../../connection/command-call.js';
 import { pluralize } from '../../../format/format.js';
 import { formatTable } from '../../../format/table.js';
-import { AdviceError, advice, joinText, suggest, type Text } from '../../../syntax/advice.js';
 import { defineCommand } from '../define-command.js';
 import { type BackupChild, withBackupChild } from './backup-child.js';
-import { BackupError } from './backup-error.js';
+import { BackupRequester } from './backup-requester.js';
+import type { QueueMerger } from './queue-merger.js';
+import {
+  describeForeignBackup,
+  explainInterruption,
+  findBackupGaps,
+  findMergeGaps,
+  foreignMergeError,
+  incompleteError,
+  listFirst,
+  refusalError,
+  type UnmergedJob,
+  unmatchedError,
+} from './restore-errors.js';
 import { type PlannedName, SelectiveRestore, type SizedMessage } from './selective-restore.js';
 
-const LISTED_NAMES_MAX = 10;
-const REMEDIES = {
-  queue: advice`If an earlier restore has completed, the queue already has its data: check with ${suggest('peek NAME')}. Otherwise leave the queue out, or stop its producers and run ${suggest('queue NAME delete')}.`,
-  flow: 'Select all queues of a flow with --queue. If a flow has lost a part, delete its other queues first.',
-  key: advice`Leave out a key that has another value, or delete it with ${suggest('del KEY')}.`,
-  file: advice`Leave out a file that differs, or move it away with ${suggest('mv PATH NEW_PATH')}.`,
-};
+/** Text output names this many of the keys and files that differ. */
+const LISTED_DIFFERENCES_MAX = 100;
+
+interface RestoreOptions {
+  readonly file: string;
+  readonly selection: Selection;
+  readonly isMerge: boolean;
+  readonly isDryRun: boolean;
+  readonly isConfirmed: boolean;
+}
 
 interface RestoreResult {
   readonly file: string;
@@ -40,6 +54,9 @@ interface RestoreResult {
   readonly present: number;
   readonly left_out: ReturnType<typeof countLeftOut>;
   readonly plan: readonly PlannedName[];
+  readonly cluster: string;
+  readonly differing: readonly Pick<PlannedName, 'kind' | 'name'>[];
+  readonly unmerged: readonly UnmergedJob[];
 }
 
 const patternFlag = <const N extends string>(name: N, help: string) =>
@@ -53,15 +70,21 @@ export const RESTORE_COMMANDS = {
       patternFlag('queue', 'the queues to restore'),
       patternFlag('key', 'the keys to restore'),
       patternFlag('file', 'the files to restore'),
+      {
+        name: 'merge',
+        kind: 'switch',
+        help: 'add only the missing jobs, schedules, keys and files, while the queues keep running',
+      },
       { name: 'dry-run', kind: 'switch', help: 'list what would be restored, and change nothing' },
     ],
     effect: 'changes',
-    returns: '{file, date, dry_run, queues, jobs, keys, files, present, left_out, plan}',
+    returns: '{file, date, dry_run, queues, jobs, keys, files, present, left_out, plan, cluster, differing, unmerged}',
     help: 'copy queues, keys or files from a backup into the running cluster',
     details:
-      'Nothing is overwritten or merged: if a selected name has other data in the cluster, the command fails before it writes anything. Jobs that were acknowledged after the backup run again. A queue delivers nothing and refuses other writes until it is complete. If the command is interrupted, repeat it. --timeout applies to each request. TMPDIR needs space for all data of the backup. To restore a whole cluster, run `concord-node setup --from file`.\n`present`: the number of names that already have the data of the backup.\n`left_out`: the number of `expired_jobs`, `expired_keys`, `expired_files`, `ephemeral_keys`, `earlier_versions` of files, `events`, `quarantines`, `dedup_windows`, BullMQ metadata keys that the cluster already has (`kept_keys`) and `unreadable_files`, and the first 100 `unreadable_paths`.\n`plan`: with --dry-run, `{kind, name, action, size}` of each name. The size of a queue is its number of jobs.',
+      'Nothing is overwritten. Without --merge, the command fails before it writes anything if a selected name has other data in the cluster, and a queue delivers nothing and refuses other writes until it is complete. Jobs that were completed after the backup run again. --merge and a backup of another cluster need --yes. If some selected data cannot be restored, the command restores the rest and fails with NO_COPY, whose details have the result. If the command is interrupted, repeat it. --timeout applies to each request. TMPDIR needs space for all data of the backup. To restore a whole cluster, run `concord-node setup --from file`.\n`present`: the number of names that already have the data of the backup.\n`left_out`: the number of `expired_jobs`, `expired_keys`, `expired_files`, `ephemeral_keys`, `earlier_versions` of files, `events`, `quarantines`, `dedup_windows`, BullMQ keys that the cluster has written again (`kept_keys`), `unreadable_files` and schedules with `missed_runs`, and the first 100 `unreadable_paths`.\n`plan`: with --dry-run, `{kind, name, action, size}` of each name. The size of a queue is the number of jobs to add.\n`cluster`: the cluster that the backup is of.\n`differing`: with --merge, `{kind, name}` of each key and file that keeps other data than the backup has.\n`unmerged`: with --merge, `{queue, id, reason}` of each job that is still missing. The reason is flow, key_taken, busy or queue_full.',
     examples: [
       'restore monday.backup --queue mail',
+      'restore monday.backup --queue mail --merge --yes',
       'restore monday.backup --key "user:*" --file "avatars/*" --dry-run',
     ],
     tooManyArgumentsMessage:
@@ -74,11 +97,14 @@ export const RESTORE_COMMANDS = {
           'USAGE',
           'select what to restore with --queue, --key or --file. To restore a whole cluster, run `concord-node setup --from`',
         );
+      const [isMerge, isDryRun] = [flags.merge === true, flags['dry-run'] === true];
+      const options = { file, selection, isMerge, isDryRun, isConfirmed: 'yes' in flags };
+      const request: ExportRequest = { ...selection, merge: isMerge };
       await call.awaitReplay();
       await call.cluster();
       try {
-        return await withBackupChild(['export-backup', JSON.stringify(selection)], file, call, (child) =>
-          restore(file, selection, flags['dry-run'] === true, readMessages(child, call), call),
+        return await withBackupChild(['export-backup', JSON.stringify(request)], file, call, (child) =>
+          restore(options, readMessages(child, call), call),
         );
       } finally {
         call.updateMeter('');
@@ -104,48 +130,85 @@ async function* readMessages({ output, checkExit }: BackupChild, call: CommandCa
 }
 
 async function restore(
-  file: string,
-  selection: Selection,
-  isDryRun: boolean,
+  options: RestoreOptions,
   messages: AsyncIterator<SizedMessage>,
   call: CommandCall,
 ): Promise<CommandOutcome<RestoreResult>> {
+  const { file, selection, isMerge, isDryRun } = options;
   const cluster = await call.cluster();
-  const restorer = new SelectiveRestore(cluster, call, messages);
+  const restorer = new SelectiveRestore(cluster, call, messages, isMerge);
   const plan: PlannedName[] = [];
-  const problems: string[] = [];
-  const remedies = new Set<Text>();
-  const counts = { queue: 0, key: 0, file: 0, jobs: 0, present: 0, kept: 0, refused: 0 };
+  const refused: PlannedName[] = [];
+  const counts = { queue: 0, key: 0, file: 0, jobs: 0, present: 0, kept: 0, differs: 0, refused: 0 };
   const summary = await restorer.plan((planned) => {
-    const { kind, action, size, problem } = planned;
-    counts[action === 'restore' || action === 'continue' ? kind : action]++;
+    const { kind, action, size } = planned;
+    counts[action === 'restore' || action === 'continue' || action === 'merge' ? kind : action]++;
     if (kind === 'queue' && action !== 'present') counts.jobs += size;
-    if (problem !== undefined && problems.length < LISTED_NAMES_MAX) problems.push(problem);
-    if (problem !== undefined) remedies.add(REMEDIES[planned.breaksFlow ? 'flow' : kind]);
+    if (action === 'refused') refused.push(planned);
     if (isDryRun) plan.push(planned);
   });
+  const ownCluster = await new BackupRequester(cluster, call).waitForIdentity();
+  const origin = summary.cluster === ownCluster ? undefined : describeForeignBackup(file, summary.cluster, ownCluster);
+  const mergers = [...restorer.mergers.values()];
+  if (origin !== undefined && mergers.length > 0) throw foreignMergeError(origin);
+  if (origin !== undefined && !isMerge) requireConfirmation(options, [origin]);
   if (summary.unmatched.length > 0) throw unmatchedError(file, summary);
-  if (counts.refused > 0) throw refusalError(problems, counts.refused, [...remedies]);
+  if (refused.length > 0) throw refusalError(refused, origin !== undefined);
+  if (isMerge) requireConfirmation(options, [origin, describeMerge(counts, mergers.length > 0)]);
   if (!isDryRun) {
-    const flags = clipText(formatSelection(selection), SELECTION_LENGTH_MAX);
+    const flags = clipText(`${isMerge ? '--merge ' : ''}${formatSelection(selection)}`, SELECTION_LENGTH_MAX);
     await cluster.command('backup.restore', [summary.archive, flags], call.callOptions(undefined));
-    await restorer.run().catch(explainInterruption);
+    await restorer.run(origin !== undefined).catch((error: unknown) => explainInterruption(error, isMerge));
+    if (isMerge) counts.jobs = mergers.reduce((sum, merger) => sum + merger.counts.merged, 0);
   }
-  const outlines = Array.from(restorer.queues.values(), ({ outline }) => outline);
-  const result = {
+  const result: RestoreResult = {
     file,
     date: summary.date === null ? null : new Date(summary.date).toISOString(),
     dry_run: isDryRun,
     ...{ queues: counts.queue, jobs: counts.jobs, keys: counts.key, files: counts.file, present: counts.present },
-    left_out: countLeftOut(summary, outlines, counts.kept),
+    left_out: countLeftOut(summary, restorer, counts.kept),
     plan: plan.sort((a, b) => compare(a.kind, b.kind) || compare(a.name, b.name)),
+    cluster: summary.cluster,
+    differing: (['key', 'file'] as const).flatMap((kind) =>
+      [...restorer.differing[kind]].sort().map((name) => ({ kind, name })),
+    ),
+    unmerged: mergers.flatMap(({ outline: { queue }, unmerged }) => unmerged.map((job) => ({ queue, ...job }))),
   };
-  const { missing_shards, unreadable_files, unreadable_paths } = summary;
-  const notes = [
-    missing_shards.length > 0 && `the backup lacks the queues and keys of these shards: ${missing_shards.join(', ')}`,
-    unreadable_files > 0 && `the backup lacks the contents of ${listFirst(unreadable_paths, unreadable_files, ', ')}`,
-  ].filter((note) => note !== false);
+  const notes = [...(origin !== undefined && isDryRun ? [origin] : []), ...mergers.flatMap(describeQueueChanges)];
+  for (const [queue, { earlier }] of restorer.queues)
+    if (earlier === 'ended')
+      notes.push(`an earlier run has restored queue ${queue}: if it has lost jobs since, use --merge`);
+  const gaps = [...findBackupGaps(summary), ...findMergeGaps(result.unmerged, restorer.restoringQueues)];
+  if (gaps.length > 0) throw incompleteError(gaps, [...formatResult(result).split('\n'), ...notes], { ...result });
   return { result, ...(notes.length > 0 && { notes }) };
+}
+
+/** The reasons are known only once the backup is read, so the command cannot declare that it needs `--yes`. */
+function requireConfirmation(
+  { isDryRun, isConfirmed }: RestoreOptions,
+  reasons: readonly (string | undefined)[],
+): void {
+  if (isDryRun || isConfirmed) return;
+  const text = reasons.filter((reason) => reason !== undefined).join('; ');
+  throw new ConcordError('CONFIRM', `the command requires confirmation: ${text}. Nothing was restored`);
+}
+
+function describeMerge(
+  { jobs, key, file }: Readonly<Record<'jobs' | 'key' | 'file', number>>,
+  hasQueues: boolean,
+): string {
+  const added = `it adds ${describeCounts({ job: jobs, key, file }).join(', ') || 'no job, key or file'}`;
+  return hasQueues
+    ? `${added}, and any missing schedules. Jobs that were completed since the backup run again, unless their queue retains them`
+    : `${added}, including any that were removed on purpose since the backup`;
+}
+
+function describeQueueChanges({ outline: { queue }, addedSchedules, changedSettings }: QueueMerger): string[] {
+  return [
+    addedSchedules.length > 0 && `queue ${queue} has these schedules again: ${listFirst(addedSchedules)}`,
+    changedSettings.length > 0 &&
+      `queue ${queue} keeps its settings, of which these had other values in the backup: ${changedSettings.join(', ')}`,
+  ].filter((note) => note !== false);
 }
 
 const compare = (a: string, b: string) => Number(a > b) - Number(a < b);
@@ -156,55 +219,28 @@ function formatSelection(selection: Selection): string {
     .join(' ');
 }
 
-function listFirst(items: readonly string[], count: number, separator: string): string {
-  const listed = items.slice(0, LISTED_NAMES_MAX);
-  return listed.join(separator) + (count > listed.length ? `${separator}and ${count - listed.length} more` : '');
-}
-
-function unmatchedError(file: string, { unmatched, missing_shards }: ExportSummary): ConcordError {
-  const gap = missing_shards.length === 0 ? '' : `, and lacks the shards ${missing_shards.join(', ')}`;
-  return new BackupError(
-    'NOT_FOUND',
-    `${file} has no name that matches ${unmatched.join(', ')}${gap}. Nothing was restored`,
-    'Quote a pattern, or the shell replaces it with local file names. To list the names of a kind, use the pattern "*" with --dry-run. The names of BullMQ queues have a prefix, by default {bull}.',
-  );
-}
-
-function refusalError(problems: readonly string[], count: number, remedies: readonly Text[]): ConcordError {
-  return new BackupError(
-    'CONFLICT',
-    `cannot restore without overwriting data or breaking a flow: ${listFirst(problems, count, '; ')}. Nothing was restored`,
-    joinText(remedies, ' '),
-    { count },
-  );
-}
-
-function explainInterruption(error: unknown): never {
-  if (!(error instanceof ConcordError)) throw error;
-  throw new AdviceError(error.code, `${problemOf(error)}. This command has not completed the restore`, {
-    definite: false,
-    details: error.details,
-    hint: advice`Remove the cause, and repeat the command, which continues the restore. Only a queue for which ${suggest('why NAME')} reports a restore is incomplete. It delivers nothing until then, or until you delete it.`,
-  });
-}
-
-function countLeftOut(summary: ExportSummary, outlines: readonly QueueOutline[], kept_keys: number) {
+function countLeftOut(summary: ExportSummary, { queues, mergers }: SelectiveRestore, kept_keys: number) {
   const { expired_keys, expired_files, ephemeral_keys, earlier_versions, unreadable_files, unreadable_paths } = summary;
-  const total = (field: 'expired_jobs' | 'events' | 'quarantines' | 'has_dedup_ids') =>
+  const outlines = [...queues.values(), ...mergers.values()].map(({ outline }) => outline);
+  const total = (field: 'expired_jobs' | 'events' | 'quarantines' | 'has_dedup_ids' | 'missed_runs') =>
     outlines.reduce((sum, outline) => sum + Number(outline[field]), 0);
+  const expired_jobs = mergers.values().reduce((sum, { counts }) => sum + counts.expired, total('expired_jobs'));
   return {
-    ...{ expired_jobs: total('expired_jobs'), expired_keys, expired_files, ephemeral_keys, earlier_versions },
+    ...{ expired_jobs, expired_keys, expired_files, ephemeral_keys, earlier_versions },
     ...{ events: total('events'), quarantines: total('quarantines'), dedup_windows: total('has_dedup_ids') },
-    ...{ kept_keys, unreadable_files, unreadable_paths },
+    ...{ kept_keys, unreadable_files, unreadable_paths, missed_runs: queues.size > 0 ? total('missed_runs') : 0 },
   };
 }
 
-function formatResult({ date, dry_run, queues, jobs, keys, files, present, left_out, plan }: RestoreResult): string {
-  const describe = (counts: Readonly<Record<string, number>>) =>
-    Object.entries(counts).flatMap(([noun, count]) => (count === 0 ? [] : pluralize(count, noun)));
-  const restored = describe({ key: keys, file: files });
+function describeCounts(counts: Readonly<Record<string, number>>): string[] {
+  return Object.entries(counts).flatMap(([noun, count]) => (count === 0 ? [] : pluralize(count, noun)));
+}
+
+function formatResult(result: RestoreResult): string {
+  const { date, dry_run, queues, jobs, keys, files, present, left_out, plan, differing } = result;
+  const restored = describeCounts({ key: keys, file: files });
   if (queues > 0) restored.unshift(`${pluralize(queues, 'queue')} with ${pluralize(jobs, 'job')}`);
-  const omitted = describe({
+  const omitted = describeCounts({
     'expired job': left_out.expired_jobs,
     'expired key': left_out.expired_keys,
     'expired file': left_out.expired_files,
@@ -214,14 +250,19 @@ function formatResult({ date, dry_run, queues, jobs, keys, files, present, left_
     'job event': left_out.events,
     quarantine: left_out.quarantines,
     'deduplication window': left_out.dedup_windows,
-    'rewritten BullMQ metadata key': left_out.kept_keys,
+    'rewritten BullMQ key': left_out.kept_keys,
   });
+  if (left_out.missed_runs > 0) omitted.push(`the missed runs of ${pluralize(left_out.missed_runs, 'schedule')}`);
   if (queues > 0) omitted.push('any rate windows');
   const lines = [
     plan.length > 0 && formatTable(plan.map((row) => ({ ...row }))),
     `${dry_run ? 'would restore' : 'restored'} ${restored.join(', ') || 'nothing'} from the backup${date === null ? '' : ` of ${date}`}`,
     present > 0 && `already restored: ${pluralize(present, 'name')}`,
     omitted.length > 0 && `left out: ${omitted.join(', ')}`,
+    ...differing
+      .slice(0, LISTED_DIFFERENCES_MAX)
+      .map(({ kind, name }) => `differs from the backup, and is unchanged: ${kind} ${name}`),
+    differing.length > LISTED_DIFFERENCES_MAX && `${differing.length} names differ in total: --json lists them all`,
   ];
   return lines.filter(Boolean).join('\n');
 }

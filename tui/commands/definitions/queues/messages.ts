@@ -31,7 +31,7 @@ import { encode } from '../../../../protocol/encoding/codec.js';
 import { ConcordError } from '../../../../protocol/errors.js';
 import { parseReference } from '../../../../protocol/schema/chunked-values.js';
 import type { ResultOf } from '../../../../protocol/schema/operations.js';
-import { type DeliveryReceipt, formatReceipt } from '../../../../protocol/schema/receipt.js';
+import { type DeliveryReceipt, deliveryCountOf, formatReceipt } from '../../../../protocol/schema/receipt.js';
 import type { AddressedJob } from '../../../../protocol/schema/services/queues/jobs.js';
 import { JOB_DELIVERY } from '../../../../protocol/schema/services/queues/queue-fields.js';
 import { type CommandCall, type CommandOutcome, outcomeOf, runWithReceipt } from '../../../connection/command-call.js';
@@ -161,7 +161,7 @@ export async function consumeMessages(queue: string, flags: ConsumeFlags, call: 
     id,
     body: bodyById.get(id),
     receipt: flags['auto-ack'] ? null : formatReceipt({ group: receipt.group, queue, id, delivery }),
-    deliveries: delivery,
+    deliveries: deliveryCountOf(delivery),
     failures,
     ...(hasHeaders && { headers: headers[i] }),
     ...identityOf(identities[i] ?? {}),
