@@ -37,7 +37,8 @@ const KIND_BY_SERVICE: Readonly<Record<string, Finding['kind']>> = {
 const JOB_TABLE =
   /^(bullmq\.tokens|queues\.(dead_errors|flows\.(children|failures|links)|groups|headers|logs|partitions\.jobs|reasons|results|retained|retry_errors|stacks|states|successors|unique)(\.large|\.stacks|\.holds)?)$/;
 /** The tables whose keys begin with a session's ID. */
-const SESSION_TABLE = /^(lanes|outcomes|sessions|transactions|cache\.watches|locks\.(news|owners|requests))\b/;
+const SESSION_TABLE =
+  /^(lanes|outcomes|sessions|transactions|bullmq\.uploads|cache\.watches|locks\.(news|owners|requests))\b/;
 
 export class RowSearch {
   /** The file versions of the rows so far, whose contents the caller must search. */

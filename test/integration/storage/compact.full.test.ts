@@ -78,6 +78,24 @@ describe('the command compact', () => {
     await until('both requests are audited', () => auditedUsers().includes('ann') && auditedUsers().includes('bob'));
   });
 
+  it('shows the findings of --absent only to an operator, and logs no text', async () => {
+    await tlsCluster.operator.cache().set('profile', 'ada@example.com');
+    const reader = await tlsCluster.cluster.client({ secret: await tlsCluster.createUser('eve', 'read all') });
+    const refusal = await reader.admin('findings', { search: 'a' }).catch((error) => error);
+    expect(refusal).to.include({ code: 'FORBIDDEN' });
+    const search = () => runAs(operatorSecret, 'compact', '--purge', '--absent', 'ada@example.com', '--yes', '--json');
+    const { code, output } = await search();
+    const found = [{ kind: 'key', name: 'profile', id: null, part: 'name or value' }];
+    expect([
+      code,
+      ...JSON.parse(output.split('\n')[0] ?? '').result.map((row: { found: unknown }) => row.found),
+    ]).to.eql([1, found, found, found]);
+    expect(output).not.to.include('ada@');
+    await tlsCluster.operator.cache().delete('profile');
+    expect(await search()).to.include({ code: 0 });
+    expect(findInData(tlsCluster.cluster, Buffer.from('ada@example.com'))).to.eql([]);
+  });
+
   it('frees the space of removed files after a confirmation, and fails no concurrent upload', async () => {
     const { files } = tlsCluster.operator;
     await files.put('removed', randomBytes(20e6));

@@ -19,7 +19,8 @@ const SECRETS = [
   ...['body', 'large', 'header', 'result', 'reason', 'state', 'log', 'schedule', 'backlog', 'old value', 'value'],
   ...['file', 'metadata', 'expired file', 'copy', 'dedup ID'],
 ].map((kind) => `secret ${kind}.`);
-const NAMES = ['customers/7', 'customer:7', 'staging/upload'];
+const ADDRESS = 'ada@example.com';
+const NAMES = [ADDRESS, 'customers/7', 'customer:7', 'staging/upload'];
 const NEIGHBOURS = Array.from({ length: 40 }, (_, i) => `neighbour ${i}.`);
 
 describe('erasing a customer', function () {
@@ -42,7 +43,12 @@ describe('erasing a customer', function () {
   async function storeCustomer(): Promise<void> {
     const [cache, { files }] = [client.cache(), client];
     const [mail, orders] = [client.queue('mail'), client.queue('orders')];
-    await mail.produce('secret body.', { headers: { to: 'secret header.' }, dedup: 'secret dedup ID.' });
+    await mail.settings({ keep_ms: 3_600_000, keep_completed_ms: 3_600_000 });
+    await mail.produceMany([{ to: ADDRESS }, { to: ADDRESS }, { to: ADDRESS }]);
+    const [sent, bounced] = await mail.consume({ n: 3, visibility_ms: 3_600_000 });
+    await sent?.ack({ result: 'secret result.' });
+    await bounced?.reject('secret reason.');
+    await mail.produce([ADDRESS, 'secret body.'], { headers: { to: 'secret header.' }, dedup: 'secret dedup ID.' });
     for (const body of NEIGHBOURS) await mail.produce(body, { dedup: body });
     await mail.schedule('reminder-7', 'secret schedule.', { every_ms: 3_600_000 });
     await orders.settings({ keep_ms: 3_600_000 });
@@ -53,11 +59,16 @@ describe('erasing a customer', function () {
     await completing?.save({ card: 'secret state.' });
     await completing?.ack({ result: 'secret result.' });
     await failing?.reject('secret reason.');
+    // The application stays connected, with a watch, a near cache, a cached response and a released lock.
+    await cache.watchPrefix('customer:').ready;
+    await client.withLock(`account:${ADDRESS}`, ({ fence }) => cache.set('total', 1, { fence }));
     await cache.setMany(NEIGHBOURS.map((value) => [value, value]));
     await cache.setMany([
       ['profile', 'secret old value.'],
       ['customer:7', 'secret value.'],
     ]);
+    await client.nearCache().get('customer:7');
+    await cache.set('customer:7', 'conflict', { ifVersion: 0 }).catch(() => {});
     await files.put('staging/upload', Buffer.from('secret file.'), { metadata: { owner: 'secret metadata.' } });
     await files.move('staging/upload', 'customers/7/passport');
     await files.put('customers/7/export', Buffer.from('secret expired file.'), { expire_ms: 1000 });
@@ -91,6 +102,10 @@ describe('erasing a customer', function () {
         expect(code, `${args.join(' ')}: ${output}`).to.equal(0);
       }
     };
+    const early = await run(...(PROCEDURE[purgeAt] ?? []));
+    expect(early.code).to.equal(1);
+    for (const record of ['job mail 1', 'job mail 2', 'job mail 3', 'job mail 4', 'file customers/7/passport'])
+      expect(early.output).to.match(new RegExp(`^found in ${record} .* on n1, n2, n3$`, 'm'));
     await runAll(PROCEDURE.slice(0, purgeAt));
 
     await runAll([['backup', 'early.backup']]);
@@ -123,9 +138,10 @@ describe('erasing a customer', function () {
     mkdirSync(join(cluster.node('n1').plan.data, 'log.damaged-1'));
     await cluster.kill('n3');
     await until('the other nodes serve', async () => (await run('write', 'probe', '1')).code === 0);
-    const { code, output } = await run('compact', '--purge', '--yes', '--timeout', '3s');
+    const { code, output } = await run('compact', '--purge', '--absent', ADDRESS, '--yes', '--timeout', '3s');
     expect(code).to.equal(1);
     expect(output).to.match(/^n1: .*quarantined .*log\.damaged-1.*\nn2: [^:]*\nn3: failed: the node cannot be reached/);
     expect(output).to.include('the erasure is incomplete: deleted data can remain on n1 and n3');
+    expect(output).not.to.include('no record contains');
   });
 });

@@ -14,7 +14,7 @@ export function findInData({ nodes }: TestCluster, bytes: Buffer): string[] {
 }
 
 /** A running node can delete a file after it was listed. */
-function readIfPresent(path: string): Buffer | undefined {
+export function readIfPresent(path: string): Buffer | undefined {
   try {
     return readFileSync(path);
   } catch (error) {

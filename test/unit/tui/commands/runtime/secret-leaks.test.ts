@@ -88,6 +88,27 @@ describe('secrets and local files', () => {
     }
   });
 
+  for (const flag of ['--absent ada@example.com', '--absent=ada@example.com', '--absent "\\"ada@example.com']) {
+    const line = `compact --purge --absent x ${flag} --yes`;
+
+    it(`keeps the text of ${flag} out of a reply, and with the findings out of a recording`, () => {
+      const found = [{ kind: 'key', name: 'user:ada@example.com', id: null, part: 'name or value' }];
+      const file = recordCommand(line, [{ node: 'n1', error: null, found }]);
+      const replies = [successReply(line, { result: [] }, 1), errorReply(line, new ConcordError('CONFIRM'), null)];
+      expect(`${gunzipSync(file)}${JSON.stringify(replies)}`).to.not.contain('ada@');
+      const replay = decodeRecording(file, 'file');
+      expect(replay.stateAt(replay.endTime).output[0]).to.have.nested.property('reply.result[0].node', 'n1');
+    });
+
+    it(`keeps a line with ${flag} out of the history file`, async () => {
+      writeFileSync(path('history'), '');
+      const history = openHistory(path('history'));
+      for (const typed of [line, 'nodes']) history.add(typed);
+      await until('the last line is stored', () => readFileSync(path('history'), 'utf8').endsWith('nodes\n'));
+      expect(readFileSync(path('history'), 'utf8')).to.equal('nodes\n');
+    });
+  }
+
   it('keeps secrets out of errors', async () => {
     const error = new ConcordError('USAGE', `what is ${SECRET}`, { details: { names: [SECRET] } });
     expect(JSON.stringify(errorReply(SECRET, error, null))).to.not.contain(SECRET_KEY_PREFIX);
