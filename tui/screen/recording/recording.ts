@@ -223,10 +223,11 @@ export function toRedactedText(lines: readonly string[]): string {
   return lines.map((line) => `${redactSecretsInJson(redactSearches(line))}\n`).join('');
 }
 
-/** Also omits the findings of `compact --absent`, because the name of a finding can contain the text. */
+/** Redacts the texts of `compact --absent`, which the name of a finding or a syntax error can also contain. */
 function redactSearches(json: string): string {
   if (redactAbsentTexts(json) === json) return json;
   return JSON.stringify(JSON.parse(json), (key, value) => {
+    if (key === 'error' && value?.code === 'USAGE') return { ...value, message: 'REDACTED', hint: '', details: {} };
     if (key === 'found' && Array.isArray(value)) return null;
     return typeof value === 'string' && (key === 'line' || key === 'command') ? redactAbsentTexts(value) : value;
   });

@@ -109,6 +109,14 @@ describe('secrets and local files', () => {
     });
   }
 
+  it('keeps a syntax error that quotes the text of --absent out of a recording', () => {
+    const line = 'compact --purge --absent Ada Lovelace';
+    const reply = errorReply(line, new ConcordError('USAGE', 'omit Lovelace'), null);
+    const action: RecordedAction = { kind: 'output', change: { do: 'replied', id: 1, reply } };
+    const file = encodeRecording(buildRecording('test', [{ action, at: 0, wall: 0 }]));
+    expect(gunzipSync(file).toString()).to.contain('USAGE').and.not.contain('Lovelace');
+  });
+
   it('keeps secrets out of errors', async () => {
     const error = new ConcordError('USAGE', `what is ${SECRET}`, { details: { names: [SECRET] } });
     expect(JSON.stringify(errorReply(SECRET, error, null))).to.not.contain(SECRET_KEY_PREFIX);
