@@ -32,8 +32,8 @@ describe('compaction', () => {
     cluster = await startCluster();
     client = await cluster.result(cluster.client('a'));
     for (let i = 0; i < 50; i++) await cluster.result(client.queue('backlog').enqueue(BODY));
-    // An idle Raft group writes its checkpoint after 5 s.
-    await cluster.advance(7000);
+    // An idle client confirms its responses after 2 s, and an idle Raft group writes its checkpoint after 5 s.
+    await cluster.advance(9000);
   });
 
   it('frees the space of messages that were purged just before, while the node serves writes', async () => {
