@@ -6,10 +6,11 @@
 import { isDeepStrictEqual } from 'node:util';
 import { RULES_V3, RULES_V6 } from '../../node/engine/rules.js';
 import type { LogPosition, Outcome } from '../../node/engine/service.js';
-import { createRowTransform, initialRows, RESTORE_COUNTER_OFFSET } from '../../node/process/startup/new-cluster.js';
+import { createRowTransform, initialRows } from '../../node/process/startup/new-cluster.js';
 import { NEWEST_ENTRY_VERSION } from '../../node/raft/entry-batch.js';
 import type { MachineLimits } from '../../node/state-machine/create-machines.js';
 import type { ApplyResult, GroupMachine } from '../../node/state-machine/group-machine.js';
+import { RESTORE_COUNTER_OFFSET } from '../../protocol/backup/counter-level.js';
 import type { DeclaredOperation } from '../../protocol/schema/operations.js';
 import { QueueInvariantChecker } from '../support/services/queue-invariants.js';
 import { findExcessWork } from '../support/services/work-check.js';

@@ -23,8 +23,6 @@ import { HOLD_KEY, HOLD_ROW, LOCK_ROW } from '../../services/locks/row-formats.j
 import { SESSION_ROW } from '../../services/sessions/sessions.js';
 import type { CheckpointMetadata } from '../../storage/checkpoint-metadata.js';
 
-export { RESTORE_COUNTER_OFFSET };
-
 export interface RestoredCluster {
   /** The cluster's name, including its digest. */
   readonly cluster: string;

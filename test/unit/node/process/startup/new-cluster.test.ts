@@ -8,13 +8,13 @@ import {
   createRowTransform,
   initialRows,
   newCheckpointMetadata,
-  RESTORE_COUNTER_OFFSET,
   type RestoredCluster,
 } from '../../../../../node/process/startup/new-cluster.js';
 import { NEWEST_ENTRY_VERSION } from '../../../../../node/raft/entry-batch.js';
 import { KeyStore, ValueStore } from '../../../../../node/services/cache/key-store.js';
 import { MessageIds } from '../../../../../node/services/messages/message-ids.js';
 import { createCoordinationMachine } from '../../../../../node/state-machine/create-machines.js';
+import { RESTORE_COUNTER_OFFSET } from '../../../../../protocol/backup/counter-level.js';
 import { encode } from '../../../../../protocol/encoding/codec.js';
 import { responseOf, TestReplica } from '../../../../support/services/test-replica.js';
 import { stub } from '../../../../support/stub.js';
