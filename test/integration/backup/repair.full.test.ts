@@ -1,9 +1,19 @@
 /** Tests the procedures of node/docs/repair.md, and the exit code of a `concord restore` that cannot bring all back. */
+
 import { once } from 'node:events';
+import { createReadStream, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import * as bullmq from 'bullmq';
 import { expect } from 'chai';
+import {
+  BackupWriter,
+  decodeClusterRecord,
+  RECORD_KIND,
+  readBackupRecords,
+} from '../../../protocol/backup/backup-format.js';
 import { createBullMQBackend } from '../../../protocol/client/adapters/bullmq.js';
+import { decode } from '../../../protocol/encoding/codec.js';
 import { readCodeBlocks } from '../../machines/runbooks/code-blocks.js';
 import { ScenarioApp } from '../../support/client/bullmq/scenario.js';
 import { useSharedCluster } from '../../support/processes/cluster.js';
@@ -11,9 +21,25 @@ import { runBash } from '../../support/processes/shell.js';
 
 const HOUR_MS = 3_600_000;
 
+/** Rewrites a backup as if `shard` and the contents of all files had been unavailable. */
+async function makeIncomplete(path: string, shard: string): Promise<void> {
+  const writer = new BackupWriter();
+  const pieces: Buffer[] = [];
+  let group = '';
+  for await (const { kind, body } of readBackupRecords(createReadStream(path))) {
+    if (kind === RECORD_KIND.group) [group] = decode(body) as [string];
+    if (kind === RECORD_KIND.cluster) {
+      const { cluster, shards } = decodeClusterRecord({ kind, body });
+      pieces.push(writer.begin(cluster, shards), writer.addMissingShard(shard));
+    } else if (group !== shard && kind !== RECORD_KIND.chunk && kind !== RECORD_KIND.end)
+      pieces.push(writer.add(kind, body));
+  }
+  writeFileSync(path, Buffer.concat([...pieces, writer.end()]));
+}
+
 describe('the repair of an accident', function () {
   this.timeout(180_000);
-  const shared = useSharedCluster({ nodes: 1 });
+  const shared = useSharedCluster({ nodes: 1, shards: 2 });
   const run = (line: string) =>
     runBash(shared().cluster.directory, `set -e; ${line}`, { CONCORD_CONNECT: shared().cluster.addresses.join() });
   async function succeed(line: string): Promise<string> {
@@ -127,6 +153,23 @@ describe('the repair of an accident', function () {
     expect(await bodiesOf('staged')).to.deep.equal([]);
     await succeed(`${restore} --yes`);
     expect((await shared().client.queue('staged').produce(2)).id).to.be.above(2 ** 40);
+  });
+
+  it('fails after the rest if the backup lacks a selected shard or file, and succeeds if it has all that is selected', async () => {
+    const { client, cluster } = shared();
+    const keys = Array.from({ length: 20 }, (_, i) => `part:${i}`);
+    const shard = client.groupOf('part:0');
+    const saved = keys.filter((key) => client.groupOf(key) !== shard);
+    await Promise.all([...keys.map((key) => client.cache().set(key, 1)), client.files.put('photo', Buffer.of(1))]);
+    await succeed('concord backup part.backup');
+    await makeIncomplete(join(cluster.directory, 'part.backup'), shard);
+    await Promise.all([...keys.map((key) => client.cache().delete(key)), client.files.remove('photo')]);
+    await succeed(`concord restore part.backup --key ${saved[0]}`);
+    const { code, err } = await run('concord restore part.backup --key "part:*" --key part:0 --file photo');
+    expect(code).to.equal(1);
+    expect(err).to.contain(`these shards: ${shard}; the backup lacks the contents of photo`);
+    expect(err).to.contain(`restored ${saved.length - 1} keys`);
+    expect(await client.cache().get(saved.at(-1) as string)).to.equal(1);
   });
 
   it('leaves out a queue that the backup has only in part, and fails after the rest', async () => {
