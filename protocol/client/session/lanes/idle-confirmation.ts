@@ -2,10 +2,39 @@
  * Confirms a lane's last responses if no command follows them. The Raft group must cache a response until it is
  * confirmed, and a response can contain data that has been deleted since. A busy lane confirms with its next command.
  */
+import type { Field } from '../../../encoding/fields.js';
 import { CallbackTimer, type TimerHeap, UNSET_SLOT } from '../../../platform/timer-heap.js';
+import { OPERATIONS } from '../../../schema/operations.js';
 
 /** Shorter than the 4 s that `compact --purge` waits for running uploads before it writes its checkpoints. */
 export const IDLE_CONFIRM_MS = 2000;
+
+const OPERATIONS_WITH_TEXT: ReadonlySet<number> = new Set(
+  Object.values(OPERATIONS).flatMap(({ number, result }) => (canHoldText(result) ? number : [])),
+);
+
+/** False if the operation's result has only numbers, flags and fixed words, which are not worth a log entry. */
+export function canReturnUserData(operation: number): boolean {
+  return OPERATIONS_WITH_TEXT.has(operation);
+}
+
+function canHoldText({ shape }: Field<unknown>): boolean {
+  switch (shape?.kind) {
+    case 'integer':
+    case 'flag':
+    case 'oneOf':
+      return false;
+    case 'orNull':
+      return canHoldText(shape.field);
+    case 'list':
+      return canHoldText(shape.item);
+    case 'tuple':
+    case 'either':
+      return shape.items.some(canHoldText);
+    default:
+      return true;
+  }
+}
 
 export interface IdleLane {
   /** True if the lane has sent a confirmation of the responses up to this sequence number. */

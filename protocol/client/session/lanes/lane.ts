@@ -5,7 +5,7 @@
 
 import { ConcordError, type ErrorCode, type ErrorDetails } from '../../../errors.js';
 import type { TimerHeap } from '../../../platform/timer-heap.js';
-import { OPERATIONS, traitsOf } from '../../../schema/operations.js';
+import { traitsOf } from '../../../schema/operations.js';
 import { COORDINATION_GROUP } from '../../../schema/routing.js';
 import { hashedPart } from '../../../schema/shards.js';
 import type { BudgetVisitor } from '../../../util/budget-visitor.js';
@@ -34,7 +34,7 @@ import {
 import type { Session } from '../session.js';
 import type { CallResponse } from '../types.js';
 import { type BatchingLane, CommandBatcher } from './command-batcher.js';
-import { IdleConfirmation } from './idle-confirmation.js';
+import { canReturnUserData, IdleConfirmation } from './idle-confirmation.js';
 import type { IterationEnd } from './iteration-end.js';
 import { CommandPipeline } from './pipeline.js';
 import { QUEUED_BYTES_MAX, QUEUED_CALLS_MAX } from './send-queue.js';
@@ -46,7 +46,6 @@ import type { Wait } from './wait-verifier.js';
 const PENDING_COMMANDS_MAX = 16_384;
 /** A call with more than this time left, which is the default timeout, counts as waiting. */
 const LONG_WAIT_MS = 5000;
-const LANE_CONFIRM = OPERATIONS['lane.confirm'].number;
 
 /** A lane lives as long as the client. Its sequence numbers restart with each session. */
 export class Lane implements BatchingLane {
@@ -458,7 +457,8 @@ export class Lane implements BatchingLane {
     const now_ms = this.#timers.now();
     if (reply.kind === 'reply') {
       this.#recordReplySize(call, reply);
-      if (call.operation !== LANE_CONFIRM) this.#idleConfirmation.onReply(call.sequence, now_ms);
+      if (isRejected || (canReturnUserData(call.operation) && !isEmptyResult(value)))
+        this.#idleConfirmation.onReply(call.sequence, now_ms);
     }
     this.#pipeline.recordSuccess(call, link, term);
     // Recording the success may have revealed a new leader and resent all calls, including this one. Abandon that

@@ -4,7 +4,7 @@ import { IDLE_CONFIRM_MS } from '../../../../protocol/client/session/lanes/idle-
 import type { Cluster } from '../../../../protocol/client/types.js';
 import { OPERATIONS } from '../../../../protocol/schema/operations.js';
 import type { SimulatedCluster } from '../../cluster/cluster.js';
-import { startCluster, waitForLeader } from '../scenario-helpers.js';
+import { expectFailure, startCluster, waitForLeader } from '../scenario-helpers.js';
 
 describe('the cached responses of a client', () => {
   let cluster: SimulatedCluster;
@@ -13,6 +13,7 @@ describe('the cached responses of a client', () => {
 
   const machine = () => cluster.replica('n2', 's0')?.machine ?? expect.fail();
   const cachedBytes = () => machine().resourceUsage().lane_bytes?.held;
+  const sendRejectedCommand = () => expectFailure(cluster, client.queue('ada').cancel(1));
 
   beforeEach(async () => {
     cluster = await startCluster();
@@ -25,16 +26,26 @@ describe('the cached responses of a client', () => {
 
   it('cost a busy client no command, and an idle client one', async () => {
     for (let i = 0; i < 5; i++) {
-      await cluster.result(client.queue().enqueue(i));
+      await sendRejectedCommand();
       await cluster.advance(IDLE_CONFIRM_MS - 200);
     }
-    expect([confirmCount, cachedBytes()]).to.deep.equal([0, 2]);
+    expect([confirmCount, cachedBytes() === 0]).to.deep.equal([0, false]);
     await cluster.advance(3 * IDLE_CONFIRM_MS);
     expect([confirmCount, cachedBytes()]).to.deep.equal([1, 0]);
   });
 
+  it('are confirmed if a result has a value, but not if it is only a number', async () => {
+    await cluster.result(client.queue().enqueue('ada'));
+    await cluster.advance(2 * IDLE_CONFIRM_MS);
+    expect(confirmCount).to.equal(0);
+    const { fence } = await cluster.result(client.lock('order').acquire());
+    expect(await cluster.result(client.queue().peek({ fence }))).to.have.nested.property('[0].body', 'ada');
+    await cluster.advance(2 * IDLE_CONFIRM_MS);
+    expect([confirmCount, cachedBytes()]).to.deep.equal([1, 0]);
+  });
+
   it('are confirmed to a new leader', async () => {
-    await cluster.result(client.queue().enqueue(1));
+    await sendRejectedCommand();
     await cluster.advance(IDLE_CONFIRM_MS - 50);
     cluster.kill('n1');
     await waitForLeader(cluster, 's0', 'n1');
