@@ -25,6 +25,7 @@ const UNUSED_TABLES_BY_REASON: Readonly<Record<string, readonly string[]>> = {
     'queues.dead_errors.uncounted',
     'queues.finished.upgrade',
     'queues.flows.children.uncounted',
+    'queues.kept.floor',
     'queues.listeners',
     'queues.reasons',
     'queues.retained.uncounted',
