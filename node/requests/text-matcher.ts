@@ -14,6 +14,9 @@ const INTEGER_MIN = 65_536;
 /** Backslashes are dropped, so that JSON inside a JSON string reads like plain JSON. */
 const ESCAPE = /\\+(?:u([\da-f]{4}))?|((?:%[\da-f]{2})+)/g;
 
+/** Normalization sorts each run of combining marks in quadratic time. No language has a run of this length. */
+const LONG_MARK_RUN = /(\p{M}{30})\p{M}+/gu;
+
 export class TextMatcher {
   /** A text can span this many bytes, so consecutive pieces of a value must be searched with that overlap. */
   readonly #overlap: number;
@@ -66,8 +69,9 @@ export class TextMatcher {
   }
 
   #fold(text: string): string {
+    if (this.#encoding === 'latin1') return text.toLowerCase();
     // The lower case of a sigma depends on its position in a word.
-    return this.#encoding === 'latin1' ? text.toLowerCase() : text.normalize('NFD').toLowerCase().replaceAll('ς', 'σ');
+    return text.replace(LONG_MARK_RUN, '$1').normalize('NFD').toLowerCase().replaceAll('ς', 'σ');
   }
 
   #unescape(folded: string): string {

@@ -456,11 +456,11 @@ export class GroupMachine {
     return this.#tables.fingerprint();
   }
 
-  /** Creates an empty digest, to which the caller must add the stored rows of one of this group's checkpoints. */
   codecOf(table: string): TableCodec | undefined {
     return this.#tables.lookUp(table).codec;
   }
 
+  /** Creates an empty digest, to which the caller must add the stored rows of one of this group's checkpoints. */
   createDigest(): StateDigest {
     return new StateDigest(this.#tables);
   }

@@ -332,6 +332,8 @@ export class Subsystems {
       chunkBytes: () => this.files.store.usedBytes,
       isRebuildSource: (group, member) => this.integrity.recovery.isRebuildSource(group, member),
       onRebuilt: (replica) => this.integrity.recovery.onReplicaRebuilt(replica),
+      // A restart does not replay the commands that a checkpoint covers, so their audit lines cannot wait.
+      onCheckpointBegun: (group) => this.audit.flush(group),
       persistRepaired: (group, done) => this.#members.markRepaired(group, done),
     });
   }

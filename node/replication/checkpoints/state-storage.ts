@@ -62,6 +62,7 @@ export interface StateStorageHost {
   /** True if the group's replica is stopped and has requested its state from `member`. */
   isRebuildSource(group: GroupId, member: NodeId): boolean;
   onRebuilt(replica: Replica): void;
+  onCheckpointBegun(group: GroupId): void;
   persistRepaired(group: GroupId, done: () => void): void;
   /** Stops the node. A StorageError with the code ROT means that the node's data is corrupt. */
   fatal(error: Error): void;
@@ -137,7 +138,10 @@ export class StateStorage {
       reserve: this.reserve,
       replicas: () => groups.replicas(),
       replica: (group) => groups.replica(group),
-      observe: (group) => this.snapshotSender.observeCheckpoint(group),
+      observe: (group) => {
+        host.onCheckpointBegun(group);
+        return this.snapshotSender.observeCheckpoint(group);
+      },
       isDelayed: (group) => this.reserve.isProbing || this.snapshotSender.isDelayingCheckpoint(group),
       entriesNeededAfter: (group) => entriesNeededAfter(group, () => true),
       entriesAwaitedAfter: (group) => entriesNeededAfter(group, (id) => !groups.clusterMap.avoidanceOf(id)),

@@ -207,6 +207,15 @@ describe('commands on a BullMQ queue', () => {
     expect((await app.queue.getJobs()).map(({ name }) => name)).to.have.members(['other', 'yearly']);
   });
 
+  it('keeps a parent that does not match when --match purges its last child', async () => {
+    await app.flows().add(app.node('report', {}, [app.node('customer-7')]));
+    await warns('purge $Q --match customer-7 --yes', 'kept the parents');
+    expect([await app.queue.getJobState('customer-7'), await app.queue.getJobState('report')]).to.deep.equal([
+      'unknown',
+      'waiting',
+    ]);
+  });
+
   it('names the BullMQ queue for a bare name, until a native queue has that name', async () => {
     for (const line of ['queue # pause', 'purge # --yes', 'redrive #', 'job # 1'])
       await refuses(line.replace('#', app.name), queue);

@@ -81,7 +81,7 @@ export class BulkCalls {
    * position]. Counting down from the jobs at the start makes the call end even if others keep arriving.
    */
   #runPage(queue: string, action: BulkAction, fields: Fields, at: Position): OutcomeOf<'bullmq.manage'> | BlockedKey {
-    const { state = 'delayed', age_ms = 0, value, before = 0, cursor = [], ids } = fields;
+    const { state = 'delayed', age_ms = 0, value, cursor = [], ids } = fields;
     let [
       total = 0,
       left = Math.min(
@@ -108,7 +108,7 @@ export class BulkCalls {
       if (left === 0 || !hasBudget(at, steps)) break;
       const jobId = returnsIds ? this.#jobs.jobIdOf(queue, id) : undefined;
       if (ids) at.work?.spend(1);
-      const isChanged = !isTooRecent && this.#apply(queue, id, action, state, before, at);
+      const isChanged = !isTooRecent && this.#apply(queue, id, action, state, fields, at);
       if (typeof isChanged === 'object' && steps === 0) return isChanged;
       if (typeof isChanged !== 'boolean') break;
       if (isChanged && jobId !== undefined) cleaned.push(jobId);
@@ -129,7 +129,7 @@ export class BulkCalls {
     id: number,
     action: BulkAction,
     state: BullMQJobState,
-    before: number,
+    { before = 0, ids }: Fields,
     at: Position,
   ): boolean | 'unfinished' | Rejection | BlockedKey {
     const jobs = this.#jobs;
@@ -143,7 +143,7 @@ export class BulkCalls {
       if (jobs.isLocked(queue, id, at) || jobs.isNextJobOfScheduler(queue, id, at)) return false;
       if (action === 'clean' && this.#lastChangeOf(queue, id, state, at) > before) return false;
     }
-    return this.#purge([queue, id], at);
+    return this.#purge([queue, id], ids === undefined, at);
   }
 
   #requeueIfStalled(queue: string, id: number, at: Instant): boolean {
@@ -162,16 +162,17 @@ export class BulkCalls {
 
   /**
    * Emptying a queue must not make a parent in that queue run, so a parent goes with its last unprocessed child. The
-   * highest such ancestor goes first, so that none is released if the work budget ends.
+   * highest such ancestor goes first, so that none is released if the work budget ends. A purge of listed jobs must
+   * remove no others, so it keeps the ancestors.
    */
-  #purge(job: JobKey, at: Position): true | 'unfinished' | BlockedKey {
+  #purge(job: JobKey, withAncestors: boolean, at: Position): true | 'unfinished' | BlockedKey {
     const { flows } = this.#jobs.queues;
     const blocked = freeDedupIdOf(this.#jobs, ...job, at);
     if (blocked !== undefined) return blocked;
     const chain = [job];
     for (
       let parent = flows.findParentWaitingOnlyFor(job);
-      parent?.[0] === job[0];
+      withAncestors && parent?.[0] === job[0];
       parent = flows.findParentWaitingOnlyFor(parent)
     )
       if (chain.push(parent) === OPEN_FLOW_DEPTH_MAX) break;

@@ -40,6 +40,23 @@ describe('the audit line of a purge', () => {
     expect(lines.map(({ jobs, credential }) => [jobs, credential])).to.deep.equal([[MANY_JOBS, 'none']]);
   });
 
+  it('covers the pages before a checkpoint, which a restart does not replay', async () => {
+    const queue = await fillQueue('mail', MANY_JOBS);
+    const operator = await cluster.result(cluster.client('operator'));
+    const before = cluster.raftChecker.committed('s0');
+    queue.purge().catch(() => {});
+    await cluster.until(() => cluster.raftChecker.committed('s0') > before + 2, STEP_TIMEOUT_MS);
+    cluster.killClient('mail');
+    await cluster.advance(100);
+    const applied = cluster.replica('n1', 's0')?.applied ?? 0;
+    await cluster.result(Promise.all(cluster.ids.map((node) => operator.admin('compact', {}, { node }))));
+    const isWritten = (id: string) => (cluster.machine(id).checkpoint('s0')?.index ?? 0) >= applied;
+    await cluster.until(() => cluster.ids.every(isWritten), 1000);
+    await restart(...cluster.ids);
+    const left = await cluster.result(operator.queue('mail').size());
+    expect(lines.map(({ jobs }) => jobs)).to.deep.equal([MANY_JOBS - left]);
+  });
+
   for (const [victims, jobs, steps] of [
     ['the leader', 50, [1, 2, 3, 4, 5, 6, 7, 8]],
     ['all nodes', 50, [2, 3, 4, 5, 6]],

@@ -40,6 +40,11 @@ describe('the search for a text in stored bytes', () => {
       ]);
     });
 
+  it('normalizes only the first 30 of a run of combining marks, because the work is quadratic', () => {
+    const stored = `ü${'\u0301'.repeat(100)}x`;
+    expect(contains(stored, `ü${'\u0301'.repeat(40)}x`)).to.equal(true);
+  });
+
   it('finds no text that consists of backslashes in bytes without one', () => {
     expect([contains('a', '\\'), contains('a\\', '\\')]).to.eql([false, true]);
   });

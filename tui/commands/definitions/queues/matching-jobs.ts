@@ -71,14 +71,18 @@ async function findMatchingJobs(
   match: string,
   listings: readonly (JobState | undefined)[],
   call: CommandCall,
-): Promise<(state: JobState) => number[]> {
+) {
   const isMatch = await createJobMatcher(queue, match, call);
   const inspector = RemoteQueueAdmin.inspectorOf((await call.cluster()).queue(queue));
   const idsByState = new Map<JobState, number[]>();
+  const parentById = new Map<number, { readonly queue: string; readonly id: number }>();
   // Accepts no job, so that the listing holds no body.
   async function accepts(row: JobRow): Promise<false> {
-    const { id, state } = JOB_ROW.toFields(row);
-    if (await isMatch(row)) idsByState.getOrInsert(state, []).push(id);
+    if (!(await isMatch(row))) return false;
+    const { id, state, attributes } = JOB_ROW.toFields(row);
+    idsByState.getOrInsert(state, []).push(id);
+    const { parent } = Object.fromEntries(attributes);
+    if (parent !== undefined) parentById.set(id, parent as { queue: string; id: number });
     return false;
   }
   for (const state of listings) {
@@ -86,7 +90,7 @@ async function findMatchingJobs(
     // A queue without retention rejects the listing of its completed jobs.
     await (state === 'completed' ? unlessCode(listing, 'INVALID') : listing);
   }
-  return (state) => idsByState.get(state) ?? [];
+  return { idsIn: (state: JobState) => idsByState.get(state) ?? [], parentById };
 }
 
 /** Returns the sum of the counts that `change` returns for each command's share of `ids`. */
@@ -104,7 +108,7 @@ export async function redriveMatching(
   call: CommandCall,
 ): Promise<number> {
   if (n === 0) throw new ConcordError('INVALID', 'the number of jobs to retry must be at least 1');
-  const ids = (await findMatchingJobs(queue, match, ['dead'], call))('dead').slice(0, n);
+  const ids = (await findMatchingJobs(queue, match, ['dead'], call)).idsIn('dead').slice(0, n);
   const [cluster, handle] = [await call.cluster(), await openQueue(queue, call)];
   // A flow's parent has a lower ID than its children, and can be retried only after them.
   return await changeInBatches(
@@ -119,7 +123,7 @@ export async function redriveMatching(
 
 export async function purgeMatching(queue: string, match: string, request: PurgeRequest, call: CommandCall) {
   const { state, older_than_ms = 0, ...options } = request;
-  const idsIn = await findMatchingJobs(queue, match, state ? [state] : [undefined, 'completed'], call);
+  const { idsIn, parentById } = await findMatchingJobs(queue, match, state ? [state] : [undefined, 'completed'], call);
   const states = purgedStates(state);
   // A parent, or an earlier job, has the lower ID.
   const ids = states.flatMap((each) => idsIn(each).sort((a, b) => a - b));
@@ -131,13 +135,20 @@ export async function purgeMatching(queue: string, match: string, request: Purge
           return (await cluster.command('queue.clean', argument, { ...options, queue })).value;
         }),
   );
+  const selected = new Set(ids);
   const isErasure = state === undefined && older_than_ms === 0;
-  await eraseEvents(queue, new Set(ids), isErasure ? createTextMatcher(match) : () => false, call).catch((error) =>
+  await eraseEvents(queue, selected, isErasure ? createTextMatcher(match) : () => false, call).catch((error) =>
     rethrowWithCount(error, count),
   );
   if (count < ids.length && older_than_ms === 0)
     call.notes.add(
       `${ids.length - count} of the matching jobs had left their state, or belong to a BullMQ worker or scheduler: list the rest with \`peek --match\``,
+    );
+  const parents = ids.flatMap((id) => parentById.get(id) ?? []);
+  const kept = parents.find((parent) => parent.queue !== queue || !selected.has(parent.id));
+  if (kept !== undefined && count > 0)
+    call.notes.add(
+      `kept the parents that do not match, such as job ${kept.id} of queue ${kept.queue}: they can fail or run without their purged children, and keep the results of completed ones`,
     );
   for (const other of JOB_STATES)
     if (!states.includes(other) && idsIn(other).length > 0)
