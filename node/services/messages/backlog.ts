@@ -62,7 +62,7 @@ export class Backlog {
     this.#adjustCounts(1, body.length);
   }
 
-  /** Adds a message with any ID that the backlog does not have. Unless the ID is the highest, it copies up to one page. */
+  /** Adds a message with any ID that the backlog does not have. Unless the ID ends a page, it copies up to one page. */
   insert(id: number, body: Buffer, record: StateRecord): void {
     const pageIndex = this.#pageIndexOf(id);
     const page = this.pages[pageIndex];
@@ -71,7 +71,8 @@ export class Backlog {
       return;
     }
     this.#context.work?.spend(1, body.length);
-    this.pages.splice(pageIndex, 1, ...page.rebuildWith(id, body, record));
+    if (page.isBefore(id) && page.canAppend(id, body.length)) page.append(id, body, record);
+    else this.pages.splice(pageIndex, 1, ...page.rebuildWith(id, body, record));
     this.#firstReadyPageIndex = Math.min(this.#firstReadyPageIndex, pageIndex);
     this.#firstInLinePageIndex = Math.min(this.#firstInLinePageIndex, pageIndex);
     if (stateOf(record.bits) === STATES.ready) this.readyCount++;

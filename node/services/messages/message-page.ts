@@ -279,7 +279,12 @@ export class MessagePage implements PageSource {
     const messages = [...this.messages(), [id, body, record] as const].sort(([a], [b]) => a - b);
     // Half-full pages leave room, so that repeated insertions do not create a page for each message.
     const isFull = messages.length > PAGE_MESSAGES_MAX || this.bytes + body.length > ARENA_BYTES_MAX;
-    const perPage_max = isFull ? Math.ceil(messages.length / 2) : messages.length;
+    // If the first page ends with the new message, the ascending insertions of a merge continue as appends.
+    const position = messages.findIndex(([otherId]) => otherId === id);
+    const isAscending = (messages[position + 1]?.[0] ?? 0) - id > id - (messages[position - 1]?.[0] ?? 0);
+    const perPage_max = isFull
+      ? Math.max(Math.ceil(messages.length / 2), isAscending ? position + 1 : 0)
+      : messages.length;
     const pages: MessagePage[] = [];
     // Replicas differ in page boundaries, so moving the neighbours must not look like the end of their deliveries.
     context.inFlight.whileMoving(() => {

@@ -1,6 +1,8 @@
 /** Tests the merge of a backup into a queue that is in use. */
 
+import { mock } from 'node:test';
 import { expect } from 'chai';
+import { MessagePage, PAGE_MESSAGES_MAX } from '../../../node/services/messages/message-page.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import { VALUE_ID_LENGTH } from '../../../protocol/schema/services/queues/job-chunks.js';
 import type { JobOptionEntry } from '../../../protocol/schema/services/queues/job-options.js';
@@ -43,6 +45,24 @@ describe('the merge of a queue', () => {
       expect(listIds(shard.queues.lifecycle, QUEUE, 'prioritized')).to.deep.equal([...old, ...newer]);
     }
     expect(shard.pair.tableNames).not.to.include('queues.restores');
+  });
+
+  it('adds many jobs in order, and copies a page of newer jobs only for the first of them', async () => {
+    const addMany = (count: number) =>
+      shard.send('queue.add', [Array.from({ length: count }, () => [BODY, []])], QUEUE);
+    addMany(1000);
+    const backup = backUp();
+    shard.deleteQueue(QUEUE);
+    addMany(37);
+    const rebuildWith = mock.method(MessagePage.prototype, 'rebuildWith');
+    await mergeQueue(backup, shard, QUEUE).finally(() => rebuildWith.mock.restore());
+    expect(listIds(shard.queues.lifecycle, QUEUE, 'prioritized')).to.deep.equal(
+      Array.from({ length: 1037 }, (_, i) => i + 1),
+    );
+    // Each of the two replicas copies the page until it is full.
+    expect(rebuildWith.mock.callCount()).to.be.below(2 * PAGE_MESSAGES_MAX);
+    shard.pair.restartRebuiltReplica(true);
+    shard.pair.compare();
   });
 
   it('skips a job that the queue retains, or that completes during the merge', async () => {
