@@ -3,6 +3,8 @@
  * the queue `jobs` in shard s7. A receipt needs no shell quoting, whatever the queue's name.
  */
 
+import { GENERATION_COUNT } from './services/queues/queue-model.js';
+
 export interface DeliveryReceipt {
   readonly group: string;
   readonly queue: string;
@@ -11,8 +13,6 @@ export interface DeliveryReceipt {
   readonly delivery: number;
 }
 
-/** Each restore begins a generation of delivery numbers, so that no earlier receipt is valid for a restored job. */
-export const GENERATION_COUNT = 1024;
 const FIRST_GENERATION_START = 2 ** 30;
 const GENERATION_SIZE = 2 ** 20;
 

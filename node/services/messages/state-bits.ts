@@ -4,7 +4,7 @@
  * whether it has a generation (1), which then takes the 10 high bits of the delivery count. The remaining bit is 0.
  */
 
-import { GENERATION_COUNT } from '../../../protocol/schema/receipt.js';
+import { GENERATION_COUNT } from '../../../protocol/schema/services/queues/queue-model.js';
 
 export const REMOVED_BITS = 0;
 /** The state bits of a message that is ready and has never been delivered. */

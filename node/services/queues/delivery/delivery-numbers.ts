@@ -5,12 +5,8 @@
  */
 
 import { u53 } from '../../../../protocol/encoding/fields.js';
-import {
-  deliveryCountOf,
-  GENERATION_COUNT,
-  generationOfDelivery,
-  toDeliveryNumber,
-} from '../../../../protocol/schema/receipt.js';
+import { deliveryCountOf, generationOfDelivery, toDeliveryNumber } from '../../../../protocol/schema/receipt.js';
+import { GENERATION_COUNT } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { RULES_V11 } from '../../../engine/rules.js';
 import type { Instant } from '../../../engine/service.js';
 import { numberRow, recordRow } from '../../../engine/tables/stored-table.js';

@@ -147,6 +147,9 @@ export function isFinalEvent(event: JobEventKind | undefined): boolean {
  */
 export const ACK_STATUS = { done: 0, late: 1, stale: 2, unknown: 3 } as const;
 
+/** Each restore begins a generation of delivery numbers, so that no earlier receipt is valid for a restored job. */
+export const GENERATION_COUNT = 1024;
+
 /** The queue name that precedes a formatted command, or '' for the default queue. */
 export function queuePrefix(queue: string): string {
   return queue === '' || queue === DEFAULT_QUEUE ? '' : `${queue}: `;

@@ -21,7 +21,6 @@ import { identifier, opaqueBytes, quantity, ranged } from '../../primitives/boun
 import { namedFields, namedValue, namedValues, type ValuesByName } from '../../primitives/named-values.js';
 import { param, params } from '../../primitives/params.js';
 import { OPERATE_ACCESS } from '../../primitives/permissions.js';
-import { GENERATION_COUNT } from '../../receipt.js';
 import { ARCHIVE } from '../backups.js';
 import { command, limit, read } from '../service.js';
 import { BULLMQ_JOB } from './bullmq.js';
@@ -30,7 +29,7 @@ import { VALUE_ID_LENGTH } from './job-chunks.js';
 import { JOB_OPTIONS } from './job-options.js';
 import { LOG_LINES, SAVED_STATE } from './job-updates.js';
 import { body, name, priority, reason, SCHEDULE, stackTrace } from './queue-fields.js';
-import { JOB_KEY_BYTES_MAX, QUEUE_NAMING, queuePrefix } from './queue-model.js';
+import { GENERATION_COUNT, JOB_KEY_BYTES_MAX, QUEUE_NAMING, queuePrefix } from './queue-model.js';
 import { SETTING_CHANGES } from './queue-settings.js';
 import { SCHEDULE_TIME_MAX } from './schedules.js';
 
