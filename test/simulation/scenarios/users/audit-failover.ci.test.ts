@@ -2,6 +2,7 @@
 import { expect } from 'chai';
 import type { AuditLine } from '../../../../node/requests/audit.js';
 import type { SimulatedCluster } from '../../cluster/cluster.js';
+import type { SimulationOptions } from '../../cluster/nodes.js';
 import { leaderOf, makeLeader, STEP_TIMEOUT_MS, startCluster, waitForLeader } from '../scenario-helpers.js';
 
 /** A purge of this many jobs takes several commands. */
@@ -11,11 +12,13 @@ describe('the audit line of a purge', () => {
   let cluster: SimulatedCluster;
   let lines: AuditLine[];
 
-  beforeEach(async () => {
-    cluster = await startCluster();
+  async function setUp(options?: SimulationOptions): Promise<void> {
+    cluster = await startCluster(options);
     lines = [];
     cluster.onAuditLine = (_, line) => void (line.action === 'queue.clear' && lines.push(line));
-  });
+  }
+
+  beforeEach(() => setUp());
 
   async function fillQueue(client: string, jobs: number) {
     const queue = (await cluster.result(cluster.client(client))).queue(client);
@@ -41,20 +44,18 @@ describe('the audit line of a purge', () => {
   });
 
   it('covers the pages before a checkpoint, which a restart does not replay', async () => {
-    const queue = await fillQueue('mail', MANY_JOBS);
-    const operator = await cluster.result(cluster.client('operator'));
+    await setUp({ segment_bytes: 16 << 10, budgets: { memory_budget: 4 << 10, log_budget: 64 << 10 } });
+    const queue = await fillQueue('mail', 2 * MANY_JOBS);
     const before = cluster.raftChecker.committed('s0');
     queue.purge().catch(() => {});
-    await cluster.until(() => cluster.raftChecker.committed('s0') > before + 2, STEP_TIMEOUT_MS);
+    const hasCheckpoint = (id: string) => (cluster.machine(id).checkpoint('s0')?.index ?? 0) > before + 3;
+    await cluster.until(() => cluster.ids.every(hasCheckpoint), STEP_TIMEOUT_MS);
     cluster.killClient('mail');
-    await cluster.advance(100);
-    const applied = cluster.replica('n1', 's0')?.applied ?? 0;
-    await cluster.result(Promise.all(cluster.ids.map((node) => operator.admin('compact', {}, { node }))));
-    const isWritten = (id: string) => (cluster.machine(id).checkpoint('s0')?.index ?? 0) >= applied;
-    await cluster.until(() => cluster.ids.every(isWritten), 1000);
     await restart(...cluster.ids);
-    const left = await cluster.result(operator.queue('mail').size());
-    expect(lines.map(({ jobs }) => jobs)).to.deep.equal([MANY_JOBS - left]);
+    const left = await cluster.result((await cluster.result(cluster.client('observer'))).queue('mail').size());
+    const attempts = new Map(lines.map(({ request, jobs }) => [request, jobs ?? 0]));
+    expect(left, 'the jobs that the interrupted purge has left').to.be.above(0);
+    expect(attempts.values().reduce((sum, jobs) => sum + jobs, 0)).to.equal(2 * MANY_JOBS - left);
   });
 
   for (const [victims, jobs, steps] of [
