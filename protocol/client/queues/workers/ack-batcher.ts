@@ -2,6 +2,7 @@
 
 import type { FieldValue } from '../../../encoding/fields.js';
 import { ConcordError } from '../../../errors.js';
+import { deliveryCountOf } from '../../../schema/receipt.js';
 import type { RequestDestination } from '../../../schema/routing.js';
 import { ACK_STATUS } from '../../../schema/services/queues/queue-model.js';
 import { QUEUE_SERVICE } from '../../../schema/services/queues/queues.js';
@@ -83,7 +84,8 @@ export function toAckError(
   [id, delivery]: DeliveryKey,
   result: AckResults[number] | undefined,
 ): ConcordError | undefined {
-  const [status, present] = result ?? [ACK_STATUS.unknown, 0];
+  const [status, current] = result ?? [ACK_STATUS.unknown, 0];
+  const present = deliveryCountOf(current);
   if (status === ACK_STATUS.stale)
     return new ConcordError(
       'STALE_RECEIPT',

@@ -211,6 +211,13 @@ describe('CLI queue commands', () => {
     );
   });
 
+  it("reports a restored job's delivery count, and not its delivery number, for a stale receipt", async () => {
+    const cluster = new FakeCluster({ 'queue.ack': [[2, 2 ** 30 + 4]] });
+    const { error } = await runLine(createCommandContext(cluster), 'ack s0.jobs.2.3');
+    expect(error?.message).to.contain('(current delivery: 4)');
+    expect(error?.details).to.include({ present: 4 });
+  });
+
   it('rejects a malformed receipt or a receipt from another cluster', async () => {
     for (const line of ['ack 17', 'nack jobs', 'extend s0.jobs.1'])
       expect(await runForErrorCode(createCommandContext(new FakeCluster()), line)).to.equal('USAGE');
