@@ -198,13 +198,16 @@ export class ReplicaPair {
     return copy;
   }
 
-  /** Replaces both replicas with those of a new cluster that is restored from a backup of the current state. */
-  restoreBackup(): void {
+  /**
+   * Replaces both replicas with those of a new cluster that is restored from a backup of the current state.
+   * `writesRow` selects the initial rows, for a restore by an earlier release.
+   */
+  restoreBackup(writesRow: (row: Row) => boolean = () => true): void {
     this.#recordEvent(() => 'backup restored');
     this.index += RESTORE_COUNTER_OFFSET;
     const cluster = { cluster: 'restored', node: 'n1', address: 'host:1', incarnation: 'a', lowestToken: this.index };
     const change = createRowTransform(cluster, this.index);
-    const rows: Row[] = [...initialRows(this.group, cluster)];
+    const rows: Row[] = [...initialRows(this.group, cluster)].filter(writesRow);
     for (const [key, value] of this.#replayedReplica.rows()) {
       const row = change(key, value);
       if (row !== null) rows.push(row);

@@ -72,6 +72,7 @@ export function* initialRows(
     return;
   }
   yield tableRow('floor', stringKey.encode('floor'), encode(raiseCounter(0, level)));
+  yield tableRow('floor', stringKey.encode('receipts'), encode(1));
   yield tableRow('fences.numbers', stringKey.encode('floor'), encode(lowestToken));
 }
 

@@ -22,6 +22,11 @@ export class CounterFloor {
   get value(): number {
     return this.#table.get('floor') ?? 0;
   }
+
+  /** True if the restore has asked for new receipts for the backup's jobs. A restore by 0.10.0 or earlier has not. */
+  get renewsReceipts(): boolean {
+    return this.#table.get('receipts') !== undefined;
+  }
 }
 
 export class MessageIds {

@@ -239,6 +239,13 @@ describe('the merge of a queue', () => {
       expect([take().at(-1), shard.send('queue.get', [id], QUEUE)?.[3][2]]).to.deep.equal([[newId, 1], 3]);
     });
 
+    it('keep their plain numbers in a cluster that 0.10.0 has restored, whose workers can be of that release', () => {
+      const id = add();
+      shard.pair.restoreBackup(([key]) => !key.includes('receipts'));
+      shard = new ShardDriver(shard.pair, 10);
+      expect(take()).to.deep.equal([[id, 1]]);
+    });
+
     it('stay stale while the job is delivered 200 times, completes and runs again', async () => {
       const id = add(['keep_completed', 1]);
       const backup = backUp();

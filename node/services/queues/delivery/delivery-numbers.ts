@@ -62,7 +62,7 @@ export class DeliveryNumbers {
 
   /** Call before a delivery. Returns state bits whose delivery counter can be incremented. */
   prepareDelivery(queue: string, id: number, storedBits: number, at: Instant): number {
-    const isFromBackup = id <= this.#floor.value && at.rulesVersion >= RULES_V11;
+    const isFromBackup = id <= this.#floor.value && at.rulesVersion >= RULES_V11 && this.#floor.renewsReceipts;
     const bits = isFromBackup ? this.#withOwnGeneration(queue, id, storedBits, at) : storedBits;
     if (deliveriesOf(bits) < deliveriesMaxOf(bits)) return bits;
     this.#wrapCounts.put([queue, id], this.#wrapCountOf(queue, id) + 1);
