@@ -46,7 +46,7 @@ const UNMEASURED_LIMITS = {
     chunked_value_bytes value_lease_ms event_value_ms`,
   'the contents of one job, flow, hold, key, watch, file or user': `job_headers job_header_bytes flow_jobs flow_depth
     parent_result_bytes job_state_bytes job_state_entries job_log_lines job_log_bytes reentrancy writers sharers
-    watch_prefix_depth prefix_changes versions metadata metadata_length rights secrets`,
+    watch_prefix_depth prefix_changes versions moved_versions metadata metadata_length rights secrets`,
   'requests and responses in flight': `session_bytes session_news queue_waiters lock_queue lease_waits key_waiters
     taking_bytes`,
   'history under the rules of release 0.3.0': 'completed_body_bytes completed_bodies_bytes',
