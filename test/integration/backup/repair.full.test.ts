@@ -151,7 +151,7 @@ describe('the repair of an accident', function () {
     expect((await errorOf(restore, 2)).message).to.contain('a backup of another cluster');
     expect((await errorOf(`${restore} --merge --yes`)).message).to.contain('cannot merge queues');
     expect(await bodiesOf('staged')).to.deep.equal([]);
-    await succeed(`${restore} --yes`);
+    expect(await succeed(`${restore} --yes`)).to.contain('other.backup is a backup of another cluster');
     expect((await shared().client.queue('staged').produce(2)).id).to.be.above(2 ** 40);
   });
 

@@ -174,7 +174,7 @@ async function restore(
     ),
     unmerged: mergers.flatMap(({ outline: { queue }, unmerged }) => unmerged.map((job) => ({ queue, ...job }))),
   };
-  const notes = [...(origin !== undefined && isDryRun ? [origin] : []), ...mergers.flatMap(describeQueueChanges)];
+  const notes = [...(origin === undefined ? [] : [origin]), ...mergers.flatMap(describeQueueChanges)];
   for (const [queue, { earlier }] of restorer.queues)
     if (earlier === 'ended')
       notes.push(`an earlier run has restored queue ${queue}: if it has lost jobs since, use --merge`);
