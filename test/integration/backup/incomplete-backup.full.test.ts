@@ -132,6 +132,34 @@ describe('a backup of a cluster that has lost the contents of two files', functi
   });
 });
 
+describe('the restore of a file whose contents the cluster has lost', function () {
+  this.timeout(120_000);
+  const shared = useSharedCluster({ nodes: 1 });
+
+  it('makes the file readable again, and writes it only once', async () => {
+    const { cluster, client } = shared();
+    const contents = { small: Buffer.from('small'), large: randomBytes(1_500_000), empty: Buffer.alloc(0) };
+    for (const [path, data] of Object.entries(contents)) await client.files.put(path, data);
+    await runIn(cluster, 'concord CONNECT backup complete');
+    await loseContents(cluster, 'n1');
+    await cluster.start();
+    await until(
+      'the node reports the loss',
+      async () =>
+        (await client.files.stat('large'))?.on.length === 0 && (await client.files.stat('small'))?.on.length === 0,
+    );
+    for (const counts of [
+      { files: 2, present: 1 },
+      { files: 0, present: 3 },
+    ]) {
+      const { out } = await runIn(cluster, 'concord CONNECT --json restore complete --file "*"');
+      expect(JSON.parse(out).result, out).to.include(counts);
+    }
+    for (const [path, data] of Object.entries(contents))
+      expect((await buffer(client.files.get(path))).equals(data), path).to.equal(true);
+  });
+});
+
 describe('a backup of a cluster with a half-restored queue', function () {
   this.timeout(120_000);
   const shared = useSharedCluster({ nodes: 1 });

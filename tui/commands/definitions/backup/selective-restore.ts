@@ -63,6 +63,8 @@ export class SelectiveRestore {
   readonly #pool = new TaskPool(SLOTS);
   readonly #queueConflicts = new Map<string, Pick<PlannedName, 'problem' | 'cause'>>();
   readonly #presentFiles = new Set<string>();
+  /** The current version of each file that equals the backup's, but whose contents no node has. */
+  readonly #lostVersions = new Map<string, number>();
   readonly #totals = { jobs: 0, keys: 0, files: 0 };
   readonly #counts = { jobs: 0, keys: 0, files: 0 };
   #meteredAt = 0;
@@ -248,6 +250,10 @@ export class SelectiveRestore {
     if (current.sha256 !== sha256 || current.contentType !== type || !hasSameMetadata)
       return this.#planDifference(planned, 'other contents or metadata');
     if (!isSameExpiry(current.expires_at ?? 0, expires_at)) return this.#planDifference(planned, 'another expiry');
+    if (current.on.length === 0 && size > 0) {
+      this.#lostVersions.set(path, current.version);
+      return { ...planned, action: 'restore' };
+    }
     this.#presentFiles.add(path);
     return { ...planned, action: 'present' };
   }
@@ -262,7 +268,8 @@ export class SelectiveRestore {
       return;
     }
     const { timeout_ms: _, ...untimed } = this.#options;
-    const options = { ...untimed, ifVersion: 0, contentType: type, metadata: Object.fromEntries(metadata), expire_ms };
+    const ifVersion = this.#lostVersions.get(path) ?? 0;
+    const options = { ...untimed, ifVersion, contentType: type, metadata: Object.fromEntries(metadata), expire_ms };
     const put = async (contents: Buffer | AsyncIterable<Buffer>) => {
       await this.#cluster.files.put(path, contents, options).catch(async (error: unknown) => {
         if (!isConflict(error)) throw error;
