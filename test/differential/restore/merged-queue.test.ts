@@ -3,11 +3,13 @@
 import { mock } from 'node:test';
 import { expect } from 'chai';
 import { MessagePage, PAGE_MESSAGES_MAX } from '../../../node/services/messages/message-page.js';
+import { QUEUE_LIMITS } from '../../../node/services/queues/core/limits.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import { VALUE_ID_LENGTH } from '../../../protocol/schema/services/queues/job-chunks.js';
 import type { JobOptionEntry } from '../../../protocol/schema/services/queues/job-options.js';
 import { ACK_STATUS } from '../../../protocol/schema/services/queues/queue-model.js';
 import type { MergeEntry } from '../../../protocol/schema/services/queues/queue-restore.js';
+import { findMergeGaps, findScheduleGaps } from '../../../tui/commands/definitions/backup/restore-errors.js';
 import { listIds } from '../../support/services/queue-invariants.js';
 import { ReplicaPair } from '../replica-pair.js';
 import { listAllIds } from './queue-views.js';
@@ -103,6 +105,29 @@ describe('the merge of a queue', () => {
       `${unique} key_taken`,
     ]);
     expect(listAllIds(shard, QUEUE)).to.deep.equal([plain, ...newer]);
+  });
+
+  it('names the jobs and schedules for which the shard has no space, and adds the rest', async () => {
+    const queue = { ...QUEUE_LIMITS, schedules_max: 1, bytes_max: 10_000, full_queues_max: 1 };
+    shard = new ShardDriver(new ReplicaPair('s0', { queue }));
+    shard.setClock(1_800_000_000_000);
+    const addLarge = () => shard.send('queue.add', [[[encode('x'.repeat(6000)), []]]], QUEUE)[0]?.[0];
+    const schedule = (name: string, target: string) =>
+      shard.send('schedule.set', [[name, BODY, 4, '', '', 60_000, false], false, 0, 0], target);
+    const [large, small] = [addLarge(), add()];
+    schedule('lost', QUEUE);
+    const backup = backUp();
+    shard.deleteQueue(QUEUE);
+    const newer = addLarge();
+    schedule('newer', OTHER);
+    const merger = await mergeQueue(backup, shard, QUEUE);
+    expect(listAllIds(shard, QUEUE)).to.deep.equal([small, newer]);
+    const unmerged = merger.unmerged.map((job) => ({ queue: QUEUE, ...job }));
+    const gaps = [...findMergeGaps(unmerged, []), ...findScheduleGaps(merger)];
+    expect(gaps.map(({ problem }) => problem)).to.deep.equal([
+      `queue ${QUEUE} lacks 1 job (${large}), because the queue or its shard is full`,
+      `queue ${QUEUE} lacks 1 schedule (lost), because its shard has reached a limit`,
+    ]);
   });
 
   it('displaces no newer finished job, and leaves the settings alone', async () => {

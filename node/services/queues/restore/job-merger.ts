@@ -48,7 +48,7 @@ export class JobMerger {
     const apply = (record: RestoreRecord) => this.#applier.apply(queue, record, at, { generation, end: OLDEST });
     at.work?.spend(INSERTION_ROWS);
     if (head[0] === 'schedule')
-      return this.#queues.schedules.get(queue, head[1][0][0]) === undefined ? (apply(head) ?? 'merged') : 'present';
+      return this.#queues.schedules.get(queue, head[1][0][0]) === undefined ? toOutcome(apply(head)) : 'present';
     const [id] = head[1];
     if (lifecycle.hasJob(queue, id)) return 'present';
     if (this.#hasRemains(queue, id)) return 'busy';
@@ -65,7 +65,7 @@ export class JobMerger {
       const refusal = apply(record);
       if (refusal === undefined) continue;
       this.#undo(queue, id, at);
-      return refusal;
+      return toOutcome(refusal);
     }
     lifecycle.groupThrottles.holdBack(queue, id, at.date);
     return lifecycle.retention.exceedsRetention(queue, id, at) ? 'expired' : 'merged';
@@ -115,4 +115,9 @@ export class JobMerger {
     if (location !== undefined) lifecycle.cancel(queue, location, at);
     else if (lifecycle.hasJob(queue, id)) lifecycle.retention.dropCompleted(queue, id, at);
   }
+}
+
+/** A limit does not end the merge, because later entries, queues, keys and files can still fit. */
+function toOutcome(refusal: Rejection | undefined): MergeOutcome | Rejection {
+  return refusal?.code === 'QUEUE_FULL' || refusal?.code === 'QUEUE_LIMIT' ? 'queue_full' : (refusal ?? 'merged');
 }

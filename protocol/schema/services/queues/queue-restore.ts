@@ -136,7 +136,7 @@ const MERGE_ENTRY = tuple(
   list(MERGED_DETAIL, DETAILS_MAX),
   list(text(VALUE_ID_LENGTH), DETAILS_MAX),
 );
-const MERGE_OUTCOME = oneOf('merged', 'present', 'expired', 'key_taken', 'busy');
+const MERGE_OUTCOME = oneOf('merged', 'present', 'expired', 'key_taken', 'queue_full', 'busy');
 
 export type MergeEntry = FieldValue<typeof MERGE_ENTRY>;
 export type MergeOutcome = FieldValue<typeof MERGE_OUTCOME>;
@@ -233,7 +233,7 @@ export const QUEUE_RESTORE_SERVICE = {
       ),
       result: tuple(u32, list(MERGE_OUTCOME, limits.restore_records_max.value)),
       description:
-        "Adds jobs and schedules from a backup of this cluster to a queue that keeps running, each with all its records or not at all, as far as the work budget allows. Result: `[generation, the outcome of each examined entry]`. `present`: the queue has or retains the ID, or has the schedule. `expired`: the queue's retention drops the finished job. `key_taken`: another job has its key, unique key or deduplication ID. `busy`: a handler or a deletion is still working on the former job with that ID, and the command has examined no later entry. An entry that fails ends the command too, and its error is the response if it is the first.",
+        "Adds jobs and schedules from a backup of this cluster to a queue that keeps running, each with all its records or not at all, as far as the work budget allows. Result: `[generation, the outcome of each examined entry]`. `present`: the queue has or retains the ID, or has the schedule. `expired`: the queue's retention drops the finished job. `key_taken`: another job has its key, unique key or deduplication ID. `queue_full`: the entry would exceed a limit of the shard. `busy`: a handler or a deletion is still working on the former job with that ID, and the command has examined no later entry. An entry that fails ends the command too, and its error is the response if it is the first.",
       text: ({ entries }, queue) => `${queuePrefix(queue)}merge ${entries.length} jobs`,
     }),
   },

@@ -22,6 +22,8 @@ export class QueueMerger {
   readonly unmerged: { readonly id: number; readonly reason: UnmergedReason }[] = [];
   readonly counts = { merged: 0, expired: 0 };
   readonly addedSchedules: string[] = [];
+  /** The schedules that are still missing, because the shard has reached a limit. */
+  readonly unmergedSchedules: string[] = [];
   /** The settings of the backup to which the queue now has another value, by their names in the CLI. */
   changedSettings: readonly string[] = [];
   /**
@@ -113,7 +115,7 @@ export class QueueMerger {
       for (const upload of uploads) await this.#send('queue.upload', upload);
       return true;
     } catch (error) {
-      if (error instanceof ConcordError && error.code === 'QUEUE_FULL') return false;
+      if (error instanceof ConcordError && (error.code === 'QUEUE_FULL' || error.code === 'QUEUE_LIMIT')) return false;
       throw error;
     }
   }
@@ -143,7 +145,7 @@ export class QueueMerger {
 
   #record([[kind, fields]]: MergeEntry, outcome: MergeOutcome): void {
     if (outcome === 'present') return;
-    if (kind === 'schedule') this.addedSchedules.push(fields[0][0]);
+    if (kind === 'schedule') (outcome === 'merged' ? this.addedSchedules : this.unmergedSchedules).push(fields[0][0]);
     else if (outcome === 'merged' || outcome === 'expired') this.counts[outcome]++;
     else this.unmerged.push({ id: fields[0], reason: outcome });
   }

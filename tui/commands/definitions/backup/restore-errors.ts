@@ -6,7 +6,7 @@ import { ConcordError, type ErrorDetails } from '../../../../protocol/errors.js'
 import { pluralize } from '../../../format/format.js';
 import { AdviceError, advice, joinText, suggest, type Text } from '../../../syntax/advice.js';
 import { BackupError } from './backup-error.js';
-import type { UnmergedReason } from './queue-merger.js';
+import type { QueueMerger, UnmergedReason } from './queue-merger.js';
 import type { PlannedName, RefusalCause } from './selective-restore.js';
 
 export interface UnmergedJob {
@@ -41,8 +41,8 @@ const UNMERGED: Readonly<Record<UnmergedReason, readonly [problem: string, remed
   key_taken: ['another job has the key', 'A job whose key is taken usually has a newer version in the queue.'],
   busy: ['a handler is still running the removed job', 'Repeat the command when the handlers have ended.'],
   queue_full: [
-    'the queue has no space for a large job',
-    'Repeat the command when the queue has space, or raise its max-bytes.',
+    'the queue or its shard is full',
+    'Repeat the command when the workers have made space. A large job also needs space within the max-bytes of its queue.',
   ],
 };
 
@@ -120,6 +120,12 @@ export function findMergeGaps(unmerged: readonly UnmergedJob[], restoringQueues:
       return { problem: `queue ${queue} lacks ${pluralize(jobs.length, 'job')} (${ids}), because ${cause}`, remedy };
     }),
   ];
+}
+
+export function findScheduleGaps({ outline: { queue }, unmergedSchedules: names }: QueueMerger): Gap[] {
+  if (names.length === 0) return [];
+  const problem = `queue ${queue} lacks ${pluralize(names.length, 'schedule')} (${listFirst(names)}), because its shard has reached a limit`;
+  return [{ problem, remedy: 'Repeat the command when the shard has space for more schedules.' }];
 }
 
 /** `report` is what the command would have printed, and `result` what it would have returned. */

@@ -23,6 +23,7 @@ import {
   explainInterruption,
   findBackupGaps,
   findMergeGaps,
+  findScheduleGaps,
   foreignMergeError,
   incompleteError,
   listFirst,
@@ -178,7 +179,11 @@ async function restore(
   for (const [queue, { earlier }] of restorer.queues)
     if (earlier === 'ended')
       notes.push(`an earlier run has restored queue ${queue}: if it has lost jobs since, use --merge`);
-  const gaps = [...findBackupGaps(summary), ...findMergeGaps(result.unmerged, restorer.restoringQueues)];
+  const gaps = [
+    ...findBackupGaps(summary),
+    ...findMergeGaps(result.unmerged, restorer.restoringQueues),
+    ...mergers.flatMap(findScheduleGaps),
+  ];
   if (gaps.length > 0) throw incompleteError(gaps, [...formatResult(result).split('\n'), ...notes], { ...result });
   return { result, ...(notes.length > 0 && { notes }) };
 }
