@@ -130,6 +130,23 @@ describe('the merge of a queue', () => {
     ]);
   });
 
+  for (const isRunning of [false, true])
+    it(`runs a message group in the order of its IDs${isRunning ? ', after a newer job that is running' : ''}`, async () => {
+      const addToGroup = () => add(['group', 'g']);
+      const old = [addToGroup(), addToGroup()];
+      const backup = backUp();
+      purge();
+      const [first, second] = [addToGroup(), addToGroup()];
+      const running = isRunning ? take() : [];
+      await mergeQueue(backup, shard, QUEUE);
+      const order: number[][] = [];
+      for (let taken = [...running, ...take()]; taken.length > 0; taken = take()) {
+        order.push(taken.map(([id]) => id));
+        for (const receipt of taken) finish(receipt);
+      }
+      expect(order).to.deep.equal((isRunning ? [first, ...old, second] : [...old, first, second]).map((id) => [id]));
+    });
+
   it('displaces no newer finished job, and leaves the settings alone', async () => {
     shard.send('queue.configure', [[['keep_completed', 5]]], QUEUE);
     const [, old] = [add(), add()];

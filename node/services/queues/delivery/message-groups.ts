@@ -106,6 +106,14 @@ export class MessageGroups implements JobFeature {
     return nextId;
   }
 
+  /** Blocks the message group's active message, and activates the one with the lowest ID, which it returns. */
+  yieldToOldest(queue: string, group: string, activeId: number): number {
+    this.#members.put([queue, activeId], { group, state: MEMBER_STATE.blocked });
+    const oldestId = this.#blockedLists.get([queue, group])?.nextIds[0] as number;
+    this.#members.put([queue, oldestId], { group, state: MEMBER_STATE.active });
+    return oldestId;
+  }
+
   #findMember(queue: string, id: number): GroupMember | undefined {
     return this.hasMembers(queue) ? this.#members.get([queue, id]) : undefined;
   }

@@ -13,6 +13,7 @@ import {
 } from '../../../../protocol/schema/services/queues/queue-restore.js';
 import { type Position, type Rejection, rejection } from '../../../engine/service.js';
 import { findViolation } from '../../../engine/validate.js';
+import { STATES } from '../../messages/state-bits.js';
 import { rejectMissingUpload } from '../chunks/job-chunks.js';
 import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
 import type { ShardQueueService } from '../queues.js';
@@ -67,8 +68,24 @@ export class JobMerger {
       this.#undo(queue, id, at);
       return toOutcome(refusal);
     }
+    this.#overtakeNewerJob(queue, id);
     lifecycle.groupThrottles.holdBack(queue, id, at.date);
     return lifecycle.retention.exceedsRetention(queue, id, at) ? 'expired' : 'merged';
+  }
+
+  /** Restores the order of the job's message group, unless a newer job of that group has already started. */
+  #overtakeNewerJob(queue: string, id: number): void {
+    const lifecycle = this.#lifecycle;
+    const { groups, deliveryNumbers } = lifecycle;
+    if (groups.blockReasonOf(queue, id) === undefined) return;
+    const group = groups.groupOf(queue, id);
+    const activeId = groups.activeIdOf(queue, group) ?? 0;
+    const active = activeId > id ? lifecycle.locate(queue, activeId) : undefined;
+    // A blocked job cannot keep a due time.
+    if (active?.page.stateAt(active.slot) !== STATES.ready) return;
+    if (deliveryNumbers.countOf(queue, activeId, active.page.recordAt(active.slot).bits) > 0) return;
+    lifecycle.block(queue, active);
+    lifecycle.unblock(queue, groups.yieldToOldest(queue, group, activeId), 'group');
   }
 
   /** True while a handler or a lazy deletion is still working on the former job with this ID. */
