@@ -31,6 +31,8 @@ describe('a replica that is rebuilt while jobs are promoted, retried and retaine
     send('queue.configure', [[['keep_ms', 3_600_000]]]);
     let completed = 0;
     for (let round = 0; round < 20; round++) {
+      // A random step can return a completed job to the queue, which would be delivered in place of the new one.
+      send('queue.clear', ['ready', 0]);
       const body = encode('x'.repeat(random.pick([1, 600])));
       const [[id = 0] = []] = send('queue.produce', [[[body, 1e9, 4, '', 0]], 0]) ?? [];
       send('queue.reschedule', [id, 0]);
