@@ -5,6 +5,7 @@ import type { Job, Processor, Queue, WorkerOptions } from 'bullmq';
 import { expect } from 'chai';
 import { NEWEST_ENTRY_VERSION } from '../../../../node/raft/entry-batch.js';
 import { explainEntry } from '../../../../node/state-machine/explain.js';
+import { IDLE_CONFIRM_MS } from '../../../../protocol/client/session/lanes/idle-confirmation.js';
 import { OLDEST_PEER_ENTRY_VERSION } from '../../../../protocol/wire/version-floor.js';
 import { SimulatedCluster } from '../../cluster/cluster.js';
 import { loadBullMQ } from '../../workloads/features/bullmq-backend-loader.js';
@@ -18,8 +19,8 @@ import {
 } from '../sessions/long-running-fixture.js';
 
 const OPTIONS = { connection: {} };
-/** Long enough for each worker to have registered and to wait. */
-const SETTLE_MS = 2000;
+/** Long enough for each worker to have registered, to have confirmed that response, and to wait. */
+const SETTLE_MS = IDLE_CONFIRM_MS + 500;
 const JOB_INTERVAL_MS = 300;
 const JOBS = 10;
 
@@ -101,6 +102,8 @@ describe('a fleet of BullMQ workers', () => {
       const fetching = (async () => {
         for (; ; calls++) if (await worker.getNextJob('token')) return;
       })();
+      // The client confirms its first fetch once that call has ended.
+      await cluster.until(() => calls > 0, STEP_TIMEOUT_MS);
       await cluster.advance(SETTLE_MS);
       expect((await costOf(() => cluster.advance(60_000))).entries).to.deep.equal([]);
       expect(calls).to.be.within(12, 14);
