@@ -28,8 +28,8 @@ const PARTITION_CONCURRENCY = 2;
 const HOUR_MS = 3_600_000;
 /** Small enough that most purges and redrives take several commands. */
 const PAGE_JOBS = 3;
-/** Counters and clocks, which outlive all jobs. A retention row keeps its queue's last event number. */
-const PERMANENT_TABLES = /^(queues\.(ids|kept|removals|finished\.sequences)|rules|dates|marks)$/;
+/** Counters and clocks, which outlive all jobs. A retention row or counter keeps the last event number. */
+const PERMANENT_TABLES = /^(queues\.(ids|kept(\.numbers)?|removals|finished\.sequences)|rules|dates|marks)$/;
 
 /** The values from which a job's options are picked. `parent` is not listed, because only flows have it. */
 const OPTION_VALUES: { readonly [N in keyof JobOptionValues]: readonly JobOptionValues[N][] } = {
