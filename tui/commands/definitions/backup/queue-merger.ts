@@ -64,7 +64,7 @@ export class QueueMerger {
 
   /** `bytes` is the encoded size of the step. `flush` must follow the last step. */
   async add(step: RestoreStep, bytes: number): Promise<void> {
-    const [, id] = step;
+    const [_kind, id] = step;
     if (id === 0 || id !== this.#steps[0]?.[1]) {
       await this.#endEntry();
       if (id !== 0 && id !== this.missingIds[this.#nextMissing]) return;
@@ -106,7 +106,7 @@ export class QueueMerger {
       await this.#batch.flush();
     } else this.unmerged.push({ id: head?.[1][0] as number, reason: 'queue_full' });
     // Until its release, an upload takes space from the queue's producers.
-    for (const [id, , index] of uploads) if (index === 0) await this.#send('queue.release_value', [id]);
+    for (const id of new Set(uploads.map(([valueId]) => valueId))) await this.#send('queue.release_value', [id]);
   }
 
   /** Returns false if the queue has no space. */
