@@ -23,7 +23,7 @@ const USES_PER_ROUND = 3;
 /** A leak adds at least one item per use, or per round and replica. Less growth in a phase is noise. */
 const GROWTH_MIN = ROUNDS_PER_PHASE * USES_PER_ROUND;
 /** A size that rises and falls, as with amortized compaction, does not rise in each of this many phases. */
-const GROWING_PHASES = 6;
+const GROWING_PHASES = 3;
 
 const CENSUS_RULES: CensusRules = {
   // The simulator and the test record the whole history. The compaction tests cover the Raft log.
