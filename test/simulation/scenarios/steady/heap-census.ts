@@ -91,9 +91,9 @@ class HeapGraph {
 }
 
 /**
- * Returns what the properties of `roots` retain, by site. A site is a field of a class, as `Class.field`, with all that
- * it retains up to the fields of other classes. Its size is the number of objects, plus the entries of the maps, sets
- * and arrays among them, plus the KiB of the buffers.
+ * Returns what the properties of `roots` retain, by site. A site is such a property, or a field of a class, as
+ * `Class.field`, with all that it retains up to the fields of other classes. Its size is the number of objects, plus
+ * the entries of the maps, sets and arrays among them, plus the KiB of the buffers.
  */
 export async function takeCensus(roots: object, { skipped, containers }: CensusRules): Promise<Map<string, number>> {
   const marker = new CensusMarker(roots);
@@ -109,7 +109,10 @@ export async function takeCensus(roots: object, { skipped, containers }: CensusR
 
   const sizeBySite = new Map<string, number>();
   const seen = new Uint8Array(graph.size);
-  const queue = [{ node: graph.childOf(markerNode, 'roots') ?? 0, site: 'roots' }];
+  const queue = [...graph.edgesOf(graph.childOf(markerNode, 'roots') ?? 0)]
+    .filter(({ type, name }) => type === 'property' && Object.hasOwn(roots, name))
+    .map(({ name, to }) => ({ node: to, site: name }));
+  for (const { node } of queue) seen[node] = 1;
   for (const { node, site } of queue) {
     const className = graph.nameOf(node);
     const type = graph.typeOf(node);

@@ -128,7 +128,8 @@ export class SteadyRun {
   async #measure(lasting: LastingClients): Promise<Map<string, number>> {
     const cluster = this.#cluster;
     const roots = { nodes: cluster.ids.map((id) => cluster.node(id)), ...lasting, timers: cluster.time.pendingTasks() };
-    const sizes = await takeCensus(roots, CENSUS_RULES);
+    const storesBySite = Object.groupBy(this.#tables, ({ name }) => `memory of table ${name}`);
+    const sizes = await takeCensus({ ...storesBySite, ...roots }, CENSUS_RULES);
     // Paged tables keep their rows on disk, where the census cannot see them.
     for (const { name, store } of this.#tables)
       sizes.set(`table ${name}`, (sizes.get(`table ${name}`) ?? 0) + store.size);
