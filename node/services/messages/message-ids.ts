@@ -27,6 +27,15 @@ export class CounterFloor {
   get renewsReceipts(): boolean {
     return this.#table.get('receipts') !== undefined;
   }
+
+  /** The message ID up to which all queues of the shard skip, after a restore from another cluster's backup. */
+  get skippedIds(): number {
+    return this.#table.get('ids') ?? 0;
+  }
+
+  skipIds(lastId: number): void {
+    if (lastId > this.skippedIds) this.#table.put('ids', lastId);
+  }
 }
 
 export class MessageIds {
@@ -40,12 +49,12 @@ export class MessageIds {
 
   /** Returns the highest ID that a message of the queue can have had. */
   last(queue: string): number {
-    return this.#lastIdByCounter.get(counterIndexOf(queue)) ?? this.floor.value;
+    return this.#lastOf(counterIndexOf(queue));
   }
 
   next(queue: string): number {
     const counter = counterIndexOf(queue);
-    const id = (this.#lastIdByCounter.get(counter) ?? this.floor.value) + 1;
+    const id = this.#lastOf(counter) + 1;
     this.#lastIdByCounter.put(counter, id);
     return id;
   }
@@ -53,6 +62,10 @@ export class MessageIds {
   /** Skips the IDs up to `id`. */
   reserve(queue: string, id: number): void {
     if (id > this.last(queue)) this.#lastIdByCounter.put(counterIndexOf(queue), id);
+  }
+
+  #lastOf(counter: number): number {
+    return Math.max(this.#lastIdByCounter.get(counter) ?? this.floor.value, this.floor.skippedIds);
   }
 }
 

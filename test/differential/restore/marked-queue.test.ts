@@ -168,6 +168,15 @@ describe('the restore of a queue', () => {
     expect(add()).to.be.within(2 ** 40, 10 ** 15);
   });
 
+  it('skips IDs in all queues of the shard, and never lowers a counter', () => {
+    const addTo = (queue: string) => shard.send('queue.add', [[[BODY, []]]], queue)[0]?.[0];
+    add();
+    for (const lastId of [100, 50]) shard.send('queue.skip_ids', [lastId], '');
+    expect([add(), add(), addTo(OTHER)]).to.deep.equal([101, 102, 101]);
+    shard.send('queue.skip_ids', [101], '');
+    expect([add(), fetch()]).to.deep.equal([103, [1, 101, 102, 103]]);
+  });
+
   it('keeps the times of day in an older backup, and leaves out what has expired since', async () => {
     shard.send('queue.configure', [[['keep_completed_ms', MINUTE_MS]]], QUEUE);
     const [completed, dead] = [add(), add()];

@@ -186,4 +186,15 @@ describe('the repair of an accident', function () {
       );
     expect([await client.cache().get('rest'), await bodiesOf('half')]).to.deep.equal([1, []]);
   });
+
+  // This test is last, because it changes the IDs of the shared cluster.
+  it("skips another cluster's IDs in the queues that were empty in its backup, if a wildcard selects them", async () => {
+    const produce = async (queue: string) => (await shared().client.queue(queue).produce(1)).id;
+    await succeed('concord exec --temp "produce moved 1" "backup moved.backup"');
+    expect(await produce('idle-0')).to.be.below(2 ** 40);
+    const restore = 'concord restore moved.backup --queue "*"';
+    expect((await errorOf(restore, 2)).message).to.contain('the new jobs of all queues');
+    await succeed(`${restore} --yes`);
+    for (let i = 0; i < 8; i++) expect(await produce(`idle-${i}`)).to.be.above(2 ** 40);
+  });
 });

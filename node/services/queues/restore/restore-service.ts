@@ -74,6 +74,10 @@ export class QueueRestoreService implements GroupService<typeof QUEUE_RESTORE_SE
         queues.runOnQueue(command, at, effects, 'marked', (context) => this.#apply(argument, context)),
       'queue.restore_end': (argument, command, at, effects) =>
         queues.runOnQueue(command, at, effects, 'ownFirst', (context) => this.#end(argument, context)),
+      'queue.skip_ids': ({ last_id }) => {
+        this.#lifecycle.ids.floor.skipIds(last_id);
+        return result(NULL_VALUE);
+      },
       'queue.merge_check': withQueueName(
         ({ ids }, queue) =>
           this.#lifecycle.restores.refuse(queue) ??

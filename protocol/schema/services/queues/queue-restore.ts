@@ -204,6 +204,15 @@ export const QUEUE_RESTORE_SERVICE = {
         'Ends the restore of a queue, which then runs its timers and delivers jobs. Result: nil. Fails as `queue.restore` does.',
       text: ({ forget }, queue) => `${queuePrefix(queue)}${forget ? 'forget' : 'end'} restore`,
     }),
+    'queue.skip_ids': command(229, {
+      since: 11,
+      needs: OPERATE_ACCESS,
+      argument: params(param('last_id', counter('last_id'), 'the highest job ID that another cluster can have issued')),
+      result: orNull(u32),
+      description:
+        'Makes every queue of the shard that receives it, including future queues, give its new jobs higher IDs. A backup does not name the queues that were empty. Result: nil.',
+      text: ({ last_id }) => `skip the job IDs up to ${last_id}`,
+    }),
     'queue.merge_check': read(238, {
       ...RESTORES_QUEUE,
       since: 11,

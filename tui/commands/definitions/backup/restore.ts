@@ -60,6 +60,8 @@ interface RestoreResult {
   readonly unmerged: readonly UnmergedJob[];
 }
 
+const SKIPPED_IDS = 'the new jobs of all queues will get IDs above any that it has issued';
+
 const patternFlag = <const N extends string>(name: N, help: string) =>
   ({ name, kind: 'globs', help: `${help}, with * and ? as wildcards (repeatable)` }) as const;
 
@@ -152,13 +154,16 @@ async function restore(
   const origin = summary.cluster === ownCluster ? undefined : describeForeignBackup(file, summary.cluster, ownCluster);
   const mergers = [...restorer.mergers.values()];
   if (origin !== undefined && mergers.length > 0) throw foreignMergeError(origin);
-  if (origin !== undefined && !isMerge) requireConfirmation(options, [origin]);
+  // A wildcard also selects queues that were empty, and whose names the backup therefore lacks.
+  const skipsAllIds = origin !== undefined && !isMerge && selection.queue.some((pattern) => /[*?]/.test(pattern));
+  if (origin !== undefined && !isMerge) requireConfirmation(options, [origin, skipsAllIds ? SKIPPED_IDS : undefined]);
   if (summary.unmatched.length > 0) throw unmatchedError(file, summary);
   if (refused.length > 0) throw refusalError(refused, origin !== undefined);
   if (isMerge) requireConfirmation(options, [origin, describeMerge(counts, mergers.length > 0)]);
   if (!isDryRun) {
     const flags = clipText(`${isMerge ? '--merge ' : ''}${formatSelection(selection)}`, SELECTION_LENGTH_MAX);
     await cluster.command('backup.restore', [summary.archive, flags], call.callOptions(undefined));
+    if (skipsAllIds) await restorer.skipForeignIds();
     await restorer.run(origin !== undefined).catch((error: unknown) => explainInterruption(error, isMerge));
     if (isMerge) counts.jobs = mergers.reduce((sum, merger) => sum + merger.counts.merged, 0);
   }

@@ -1,6 +1,7 @@
 /** Copies the data that `concord-node export-backup` sends into the running cluster. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
+import { counterLevelAt, raiseCounter } from '../../../../protocol/backup/counter-level.js';
 import type {
   ExportedFile,
   ExportedKey,
@@ -12,6 +13,7 @@ import type { Cluster } from '../../../../protocol/client/types.js';
 import { ConcordError } from '../../../../protocol/errors.js';
 import { OPERATIONS } from '../../../../protocol/schema/operations.js';
 import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
+import { COORDINATION_GROUP } from '../../../../protocol/schema/routing.js';
 import type { CommandCall } from '../../../connection/command-call.js';
 import { formatCount } from '../../../format/format.js';
 import { QueueMerger } from './queue-merger.js';
@@ -102,6 +104,15 @@ export class SelectiveRestore {
           `checking ${formatCount(this.#totals.keys + this.#totals.files + this.queues.size + this.mergers.size)} names`,
       );
     }
+  }
+
+  /** Raises the job IDs of all queues above any that the backup's cluster can have issued. */
+  async skipForeignIds(): Promise<void> {
+    const storedId = this.queues.values().reduce((highest, { outline }) => Math.max(highest, outline.last_id), 0);
+    const last_id = raiseCounter(storedId, counterLevelAt(Date.now()));
+    for (const group of this.#cluster.groups)
+      if (group !== COORDINATION_GROUP)
+        await this.#cluster.command('queue.skip_ids', [last_id], { ...this.#options, group });
   }
 
   /** Writes the planned data. `isForeign`: the backup is of another cluster. */
