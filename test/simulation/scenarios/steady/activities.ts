@@ -255,6 +255,9 @@ const QUEUES: Record<string, Activity> = {
   },
   async restoredQueue({ client, name, sleep }) {
     const target = { queue: name };
+    await client.command('queue.skip_ids', [(await client.queue('jobs').produce(1)).id + 1], {
+      group: client.groupOf(name),
+    });
     while ((await client.command('queue.restore_begin', ['archive', [], 1], target)).value !== 'ready')
       await sleep(100);
     const records: NumberedRecord[] = [[1, ['job', [1, 'waiting', Buffer.of(1), []]]]];
@@ -409,14 +412,15 @@ export const SLOW_ACTIVITIES: Record<string, Activity> = {
     await peer.withLock(name, ({ fence }) => peer.queue(name).size({ fence }));
     await ended;
   },
-  async crowdedSession({ connect, peer, name }) {
+  async crowdedSession({ connect, peer, name, sleep }) {
     const client = await connect();
     await client.queue(name).produceMany(CROWD);
     await client.queue(name).consume({ n: CROWD.length });
     await client.lockContext().acquire(CROWD.map((i) => `${name}:${i}`));
     await Promise.all(CROWD.map((i) => client.cache().register(`${name}:${i}`, i)));
     await client.close();
-    await peer.queue(name).purge();
+    // The shard requeues the session's jobs over several log entries, and a purge omits those still in flight.
+    for (let left = CROWD.length; left > 0; await sleep(100)) left -= await peer.queue(name).purge();
   },
   async crowdedFlow({ client, name }) {
     const children = CROWD.map(() => ({ queue: name, body: 1 }));
