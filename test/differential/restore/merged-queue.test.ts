@@ -107,6 +107,20 @@ describe('the merge of a queue', () => {
     expect(listAllIds(shard, QUEUE)).to.deep.equal([plain, ...newer]);
   });
 
+  for (const group of [[], [['group', 'g']]] as JobOptionEntry[][])
+    it(`keeps a redriven job behind the newer job with its unique key, ${group.length > 0 ? 'in a' : 'without a'} message group`, async () => {
+      const redriven = add(['unique', 'u'], ...group);
+      shard.send('queue.reject', [...(take()[0] as [number, number]), 'no'], QUEUE);
+      const newer = add(['unique', 'u'], ...group);
+      const running = take();
+      shard.send('queue.retry_many', [[[QUEUE, redriven]]], QUEUE);
+      const backup = backUp();
+      finish(running[0] as [number, number]);
+      purge();
+      expect((await mergeQueue(backup, shard, QUEUE)).unmerged).to.deep.equal([]);
+      expect([listAllIds(shard, QUEUE), take().map(([id]) => id)]).to.deep.equal([[redriven, newer], [newer]]);
+    });
+
   it('names the jobs and schedules for which the shard has no space, and adds the rest', async () => {
     const queue = { ...QUEUE_LIMITS, schedules_max: 1, bytes_max: 10_000, full_queues_max: 1 };
     shard = new ShardDriver(new ReplicaPair('s0', { queue }));

@@ -13,7 +13,8 @@ import {
 } from '../../../../protocol/schema/services/queues/queue-restore.js';
 import { type Position, type Rejection, rejection } from '../../../engine/service.js';
 import { findViolation } from '../../../engine/validate.js';
-import { STATES } from '../../messages/state-bits.js';
+import type { MessageLocation } from '../../messages/backlog.js';
+import { generationOf, STATES } from '../../messages/state-bits.js';
 import { rejectMissingUpload } from '../chunks/job-chunks.js';
 import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
 import type { ShardQueueService } from '../queues.js';
@@ -61,7 +62,7 @@ export class JobMerger {
     }
     if (details.some(([, [otherId]]) => otherId !== id))
       return rejection('INVALID', `cannot merge job ${id} of queue ${queue}: a record belongs to another job`);
-    if (this.#isKeyTaken(queue, head[1], details, at)) return 'key_taken';
+    if (this.#isKeyTaken(queue, head[1], details, generation, at)) return 'key_taken';
     for (const record of [head, ...details]) {
       const refusal = apply(record);
       if (refusal === undefined) continue;
@@ -100,14 +101,24 @@ export class JobMerger {
     );
   }
 
-  #isKeyTaken(queue: string, [id, state, , pairs]: RecordOf<'job'>, details: readonly RestoreRecord[], at: Position) {
+  #isKeyTaken(
+    queue: string,
+    [id, state, , pairs]: RecordOf<'job'>,
+    details: readonly RestoreRecord[],
+    generation: number,
+    at: Position,
+  ) {
     const { identities, recurringDedupIds, uniqueJobs } = this.#lifecycle;
     const { options = [], recurrence: [, , dedupId = ''] = [] } = fromPairs(pairs);
     const { key, group = '' } = fromPairs(options);
     if ((identities.findId(queue, key) ?? recurringDedupIds.find(queue, dedupId, at.time)) !== undefined) return true;
     const [, unique] = details.find((record) => record[0] === 'unique')?.[1] ?? [];
+    const holderId = state === 'waiting' && unique !== undefined && uniqueJobs.findId(queue, group, unique, at.date);
     // An older holder is the job whose successor this job was.
-    return state === 'waiting' && unique !== undefined && (uniqueJobs.findId(queue, group, unique, at.date) ?? 0) > id;
+    if (!holderId || holderId < id) return false;
+    // A newer holder that this merge has added is the job behind which this job was redriven.
+    const { page, slot } = this.#lifecycle.locate(queue, holderId) as MessageLocation;
+    return generationOf(page.recordAt(slot).bits) !== generation;
   }
 
   /** The leader has not seen the record as an argument, so its bounds are checked here. */

@@ -136,7 +136,7 @@ export class QueueExporter {
   /** A merge adds each finished job as the oldest one, so those go newest first. */
   *#mergedJobsOf(queue: string): Iterable<readonly [id: number, items: Items]> {
     const { retention } = this.#lifecycle;
-    for (const message of this.#messagesInGroupOrder(queue))
+    for (const message of this.#messagesInMergeOrder(queue))
       if (retention.lists.get(queue, message.id) === undefined && !this.#hasExpired(queue, message))
         yield [message.id, this.#exportWholeMessage(queue, message.id, message)];
     for (const [id, job] of this.#finishedJobsOf(queue, 'dead', NEWEST))
@@ -186,6 +186,14 @@ export class QueueExporter {
       groups.blockReasonOf(queue, id) !== undefined && id < (groups.activeIdOf(queue, groups.groupOf(queue, id)) ?? 0);
     for (const redriven of [false, true])
       for (const message of this.#messagesOf(queue)) if (isRedriven(message) === redriven) yield message;
+  }
+
+  /** A merged job joins its unique key at once, so it must follow the job that it waits for, whatever their IDs. */
+  *#messagesInMergeOrder(queue: string): Iterable<StoredMessage> {
+    const { uniqueJobs } = this.#lifecycle;
+    for (const message of this.#messagesInGroupOrder(queue))
+      if (!uniqueJobs.canBlockOthers(queue, message.id)) yield message;
+      else for (const [id] of uniqueJobs.listFrom(queue, message.id)) yield this.#loadMessage(queue, id);
   }
 
   #deadRecordOf(queue: string, id: number): RestoreRecord {
