@@ -3,6 +3,7 @@ import { expect } from 'chai';
 import type { QueueExporter } from '../../../node/services/queues/restore/queue-exporter.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import { ConcordError } from '../../../protocol/errors.js';
+import { QUEUE_DEFAULTS } from '../../../protocol/schema/services/queues/queue-settings.js';
 import type { QueueMerger } from '../../../tui/commands/definitions/backup/queue-merger.js';
 import { QUEUES } from '../job-mix.js';
 import type { RandomChoices } from '../random-choices.js';
@@ -185,6 +186,8 @@ export async function checkLiveMerge(shard: ShardDriver, random: RandomChoices):
 
 /** Checks that a merge into the emptied `shard` gives a queue without flows the jobs that it had. Returns their number. */
 export async function checkMergedJobs(shard: ShardDriver): Promise<number> {
+  // A merge reports a large job as `queue_full` if its upload exceeds `max_bytes`, which `checkLiveMerge` covers.
+  for (const queue of QUEUES) shard.send('queue.configure', [[['max_bytes', QUEUE_DEFAULTS.max_bytes]]], queue);
   const backup = createExporter(shard.pair.copy());
   const queues = QUEUES.filter((queue) => ![...backup.mergeCandidates(queue)].some(([, isInFlow]) => isInFlow));
   const before = queues.map((queue) => describeQueue(shard, queue));

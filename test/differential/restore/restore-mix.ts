@@ -53,8 +53,8 @@ export function settle({ pair, sessionIdBound }: Snapshot): ShardDriver {
   }
   shard.pass();
   for (const queue of QUEUES)
-    for (const [id, , , delivery] of shard.send('queue.peek', ['taken', 9, 0, 1000], queue))
-      shard.send('queue.nack', [id, delivery, 0, true], queue);
+    for (const [id] of shard.send('queue.peek', ['taken', 9, 0, 1000], queue))
+      shard.send('queue.nack', [id, shard.deliveryNumberOf(queue, id), 0, true], queue);
   // A removed job holds its message group until its delivery times out.
   while (shard.queues.lifecycle.groupHolds.size > 0)
     shard.pass(shard.queues.lifecycle.groupHolds.deadline() - shard.pair.time);

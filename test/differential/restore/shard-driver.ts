@@ -6,6 +6,7 @@ import {
   encodeTimestampEntry,
 } from '../../../node/engine/log-entries.js';
 import { NEWEST_ENTRY_VERSION } from '../../../node/raft/entry-batch.js';
+import type { MessageLocation } from '../../../node/services/messages/backlog.js';
 import { ShardQueueService } from '../../../node/services/queues/queues.js';
 import { QueueExporter } from '../../../node/services/queues/restore/queue-exporter.js';
 import { decode } from '../../../protocol/encoding/codec.js';
@@ -47,6 +48,13 @@ export class ShardDriver {
     if (outcome?.form === 'rejection') throw new ConcordError(outcome.code, outcome.message);
     if (outcome?.form !== 'result') throw new Error(`${operation} has no result`);
     return decode(outcome.bytes) as ResultOf<N>;
+  }
+
+  /** Returns the number in a job's current receipt. Listings show the delivery count, which differs after a merge. */
+  deliveryNumberOf(queue: string, id: number): number {
+    const { messages, deliveryNumbers } = this.queues.lifecycle;
+    const { page, slot } = messages.find(queue)?.find(id) as MessageLocation;
+    return deliveryNumbers.lastNumber(queue, id, page.recordAt(slot).bits);
   }
 
   /** The timeline then advances like cluster time, even if it was ahead of the clocks. */
