@@ -92,6 +92,7 @@ describe('concord restore', function () {
     expect(await client.cache().get('deleted')).to.equal(undefined);
     expect(await run('concord restore refused.backup')).to.include({ code: 2 });
     expect((await run('concord restore refused.backup --queue *')).err).to.contain('Quote a pattern');
+    expect((await run('concord restore . --key deleted')).err).to.contain('is a directory: name a backup file');
     const truncated = await run('head -c 900 refused.backup > cut; concord restore cut --key deleted');
     expect(truncated.err).to.match(/cut does not restore: the backup is truncated/);
   });

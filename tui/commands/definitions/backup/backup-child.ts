@@ -41,13 +41,15 @@ export async function withBackupChild<T>(
   const input = isStandardInput(file) ? takeStdin(call, TASKS[task].command) : null;
   const handle = input === null ? await open(file).catch(rethrowAs(`${file} cannot be read`)) : null;
   try {
+    const stats = await handle?.stat();
+    if (stats?.isDirectory()) throw new ConcordError('LOCAL_FILE', `${file} is a directory: name a backup file in it`);
     const scratchDir = await mkdtemp(join(resolve(tmpdir()), 'concord-verify-')).catch(
       rethrowAs(`the trial restore cannot write to ${tmpdir()} (set TMPDIR to change it)`),
     );
     try {
       // Reopening a FIFO would wait for a writer that may have exited, so pipe its bytes to the child instead.
-      const isFile = (await handle?.stat())?.isFile() === true;
-      const source = handle === null || isFile ? (input ?? handle) : handle.createReadStream({ autoClose: false });
+      const source =
+        handle === null || stats?.isFile() ? (input ?? handle) : handle.createReadStream({ autoClose: false });
       return await runChild(task, [scratchDir, ...args], file, source as Readable | FileHandle, run);
     } finally {
       await rm(scratchDir, { recursive: true, force: true });

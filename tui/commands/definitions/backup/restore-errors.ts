@@ -70,7 +70,7 @@ export function unmatchedError(file: string, { unmatched }: ExportSummary): Conc
   return new BackupError(
     'NOT_FOUND',
     `${file} has no name that matches ${unmatched.join(', ')}. Nothing was restored`,
-    'Quote a pattern, or the shell replaces it with local file names. To list the names of a kind, use the pattern "*" with --dry-run. The names of BullMQ queues have a prefix, by default {bull}.',
+    'Quote a pattern, or the shell replaces it with local file names. To list the names of a kind, use the pattern "*" with --dry-run. Select a folder as "FOLDER/*". The names of BullMQ queues have a prefix, by default {bull}.',
   );
 }
 
@@ -89,12 +89,13 @@ export function refusalError(refused: readonly PlannedName[], isForeign: boolean
 export function explainInterruption(error: unknown, isMerge: boolean): never {
   if (!(error instanceof ConcordError)) throw error;
   const { code, details } = error;
+  const repeat = code === 'CANCELLED' ? 'Repeat the command' : 'Remove the cause, and repeat the command';
   throw new AdviceError(code, `${problemOf(error)}. This command has not completed the restore`, {
     definite: false,
     details,
     hint: isMerge
-      ? 'Remove the cause, and repeat the command, which adds what is still missing.'
-      : advice`Remove the cause, and repeat the command, which continues the restore. Only a queue for which ${suggest('why NAME')} reports a restore is incomplete, and delivers nothing until then.`,
+      ? `${repeat}, which adds what is still missing.`
+      : advice`${repeat}, which continues the restore. Only a queue for which ${suggest('why NAME')} reports a restore is incomplete, and delivers nothing until then.`,
   });
 }
 
