@@ -137,7 +137,7 @@ function ownerOf(table: string, name: string): Pick<Finding, 'kind' | 'name' | '
 }
 
 function describeRow(table: string, key: Key, name: string, details: readonly string[]): Finding {
-  const part = [table, ...details].join(' ');
+  const part = [table, ...details.filter((detail) => detail !== '')].join(' ');
   const id = key.find((element) => typeof element === 'number') ?? null;
   if (JOB_TABLE.test(table)) return { kind: 'job', name, id, part };
   if (name !== '') return { ...ownerOf(table, name), part };

@@ -43,9 +43,10 @@ describe('--match', () => {
     await run(mail.produce({ to: ['someone else'] }));
     for (const body of [text, { to: [text] }, Buffer.from(text), `${'x'.repeat(2_000_000)}${text}`])
       await run(mail.produce(body));
-    for (const option of ['jobKey', 'jobName', 'group']) await run(mail.produce(0, { [option]: text }));
+    for (const option of ['jobKey', 'jobName', 'group', 'unique', 'partition'])
+      await run(mail.produce(0, { [option]: text }));
     const typed = JSON.stringify(text.toUpperCase().normalize('NFD'));
-    expect(await idsOf(`peek $Q --match ${typed}`)).to.deep.equal([2, 3, 4, 5, 6, 7, 8]);
+    expect(await idsOf(`peek $Q --match ${typed}`)).to.deep.equal([2, 3, 4, 5, 6, 7, 8, 9, 10]);
   });
 
   it('matches neither the ID of a job nor the hex digits of its bytes', async () => {
@@ -68,6 +69,13 @@ describe('--match', () => {
     expect(await idsOf(`completed $Q --match ${ADA}`)).to.deep.equal([5]);
     expect(await countOf('redrive $Q 2 --match timeout')).to.equal(2);
     expect([await idsOf('dead $Q'), await idsOf('dead $Q --match timeout')]).to.deep.equal([[2, 4], [4]]);
+  });
+
+  it('notes that a purge has found no jobs to search, but not that none has matched', async () => {
+    const notesOfPurge = async () => String((await reply(`purge $Q --match ${ADA} --yes`)).notes);
+    expect(await notesOfPurge()).to.contain(`queue ${name} has no jobs to search`);
+    await run(mail.produce('other'));
+    expect(await notesOfPurge()).not.to.contain('has no jobs');
   });
 
   it('refuses an empty text', async () => {

@@ -59,7 +59,12 @@ describe('compact --purge --absent', () => {
     expect([unwell, notes]).to.eql([true, ['no node has searched s0: check `health`, then retry']]);
   });
 
-  for (const line of ['compact --absent ada', 'compact n1 --purge --absent ada --yes', `${LINE} --absent ""`])
+  for (const line of [
+    'compact --absent ada',
+    'compact n1 --purge --absent ada --yes',
+    `${LINE} --absent ""`,
+    `${LINE} --absent " "`,
+  ])
     it(`rejects ${line} before it purges`, async () => {
       const { error, searched } = await run(line);
       expect([error?.code, searched]).to.eql(['USAGE', []]);

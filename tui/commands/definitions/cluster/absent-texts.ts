@@ -23,8 +23,8 @@ export function checkSearch(texts: readonly string[], purge: boolean, node: stri
   if (node !== undefined) reject(`must purge and search all nodes: omit ${node}`);
   if (texts.length > SEARCH_TEXTS_MAX)
     reject(`can be given at most ${SEARCH_TEXTS_MAX} times: run the command again for the rest`);
-  if (texts.some(({ length }) => length === 0 || length > SEARCH_TEXT_LENGTH_MAX))
-    reject(`needs a text of 1 to ${formatCount(SEARCH_TEXT_LENGTH_MAX)} characters`);
+  if (texts.some((text) => text.trim() === '' || text.length > SEARCH_TEXT_LENGTH_MAX))
+    reject(`needs a text of 1 to ${formatCount(SEARCH_TEXT_LENGTH_MAX)} characters that is not blank`);
 }
 
 /** Returns a node's report of the search `search`, or why the node has none. */

@@ -24,7 +24,7 @@ export const JOB_SELECTION_FLAGS = [
 export const MATCH_FLAG = {
   name: 'match',
   kind: 'text',
-  help: 'select only jobs whose name, key, message group, body, last error or result contains this text, ignoring case (default: all)',
+  help: 'select only jobs whose name, key, unique key, message group, partition, body, last error or result contains this text, ignoring case (default: all)',
 } as const;
 
 export const LISTING_FLAGS = [

@@ -20,9 +20,13 @@ import { findResultDecoder, openQueue } from './bullmq-queues.js';
 /** The native commands take more. */
 const IDS_PER_COMMAND = BULLMQ_SERVICE.limits.bullmq_jobs_per_command_max.value;
 
-/** Returns what `--match` and the browser's filter search. It lacks the ID, which a customer's number could equal. */
-export function searchedTextOf({ name, key, group, body, error, result }: JobInfo): string {
-  return joinTexts(name, key, group, body, error?.reason, result);
+/**
+ * Returns what `--match` and the browser's filter search. It lacks the job's ID and the headers with their trace IDs,
+ * which can contain a customer's number by chance.
+ */
+export function searchedTextOf({ name, key, group, body, error, result, attributes }: JobInfo): string {
+  const { unique, partition } = attributes;
+  return joinTexts(name, key, unique, group, partition, body, error?.reason, result);
 }
 
 function joinTexts(...values: unknown[]): string {
@@ -76,8 +80,10 @@ async function findMatchingJobs(
   const inspector = RemoteQueueAdmin.inspectorOf((await call.cluster()).queue(queue));
   const idsByState = new Map<JobState, number[]>();
   const parentById = new Map<number, { readonly queue: string; readonly id: number }>();
+  let hasJobs = false;
   // Accepts no job, so that the listing holds no body.
   async function accepts(row: JobRow): Promise<false> {
+    hasJobs = true;
     if (!(await isMatch(row))) return false;
     const { id, state, attributes } = JOB_ROW.toFields(row);
     idsByState.getOrInsert(state, []).push(id);
@@ -90,6 +96,8 @@ async function findMatchingJobs(
     // A queue without retention rejects the listing of its completed jobs.
     await (state === 'completed' ? unlessCode(listing, 'INVALID') : listing);
   }
+  // A mistyped name must not look like a queue from which the text is gone.
+  if (!hasJobs) call.notes.add(`queue ${queue} has no jobs to search: check its name with \`queues\``);
   return { idsIn: (state: JobState) => idsByState.get(state) ?? [], parentById };
 }
 
