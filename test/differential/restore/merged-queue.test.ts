@@ -121,6 +121,17 @@ describe('the merge of a queue', () => {
       expect([listAllIds(shard, QUEUE), take().map(([id]) => id)]).to.deep.equal([[redriven, newer], [newer]]);
     });
 
+  it('keeps a redriven job behind the next job of its message group, which has not started', async () => {
+    const [redriven, next] = [add(['group', 'g']), add(['group', 'g'])];
+    shard.send('queue.reject', [...(take()[0] as [number, number]), 'no'], QUEUE);
+    shard.send('queue.retry_many', [[[QUEUE, redriven]]], QUEUE);
+    const backup = backUp();
+    expect(listIds(shard.queues.lifecycle, QUEUE, 'prioritized')).to.deep.equal([next]);
+    purge();
+    await mergeQueue(backup, shard, QUEUE);
+    expect([listAllIds(shard, QUEUE), take().map(([id]) => id)]).to.deep.equal([[redriven, next], [next]]);
+  });
+
   it('names the jobs and schedules for which the shard has no space, and adds the rest', async () => {
     const queue = { ...QUEUE_LIMITS, schedules_max: 1, bytes_max: 10_000, full_queues_max: 1 };
     shard = new ShardDriver(new ReplicaPair('s0', { queue }));

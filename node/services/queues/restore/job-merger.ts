@@ -69,13 +69,13 @@ export class JobMerger {
       this.#undo(queue, id, at);
       return toOutcome(refusal);
     }
-    this.#overtakeNewerJob(queue, id);
+    this.#overtakeNewerJob(queue, id, generation);
     lifecycle.groupThrottles.holdBack(queue, id, at.date);
     return lifecycle.retention.exceedsRetention(queue, id, at) ? 'expired' : 'merged';
   }
 
   /** Restores the order of the job's message group, unless a newer job of that group has already started. */
-  #overtakeNewerJob(queue: string, id: number): void {
+  #overtakeNewerJob(queue: string, id: number, generation: number): void {
     const lifecycle = this.#lifecycle;
     const { groups, deliveryNumbers } = lifecycle;
     if (groups.blockReasonOf(queue, id) === undefined) return;
@@ -83,7 +83,7 @@ export class JobMerger {
     const activeId = groups.activeIdOf(queue, group) ?? 0;
     const active = activeId > id ? lifecycle.locate(queue, activeId) : undefined;
     // A blocked job cannot keep a due time.
-    if (active?.page.stateAt(active.slot) !== STATES.ready) return;
+    if (active?.page.stateAt(active.slot) !== STATES.ready || isFromMerge(active, generation)) return;
     if (deliveryNumbers.countOf(queue, activeId, active.page.recordAt(active.slot).bits) > 0) return;
     lifecycle.block(queue, active);
     lifecycle.unblock(queue, groups.yieldToOldest(queue, group, activeId), 'group');
@@ -116,9 +116,7 @@ export class JobMerger {
     const holderId = state === 'waiting' && unique !== undefined && uniqueJobs.findId(queue, group, unique, at.date);
     // An older holder is the job whose successor this job was.
     if (!holderId || holderId < id) return false;
-    // A newer holder that this merge has added is the job behind which this job was redriven.
-    const { page, slot } = this.#lifecycle.locate(queue, holderId) as MessageLocation;
-    return generationOf(page.recordAt(slot).bits) !== generation;
+    return !isFromMerge(this.#lifecycle.locate(queue, holderId) as MessageLocation, generation);
   }
 
   /** The leader has not seen the record as an argument, so its bounds are checked here. */
@@ -143,6 +141,11 @@ export class JobMerger {
     if (location !== undefined) lifecycle.cancel(queue, location, at);
     else if (lifecycle.hasJob(queue, id)) lifecycle.retention.dropCompleted(queue, id, at);
   }
+}
+
+/** The jobs of one merge arrive in the backup's order, in which a redriven job can follow a newer one. */
+function isFromMerge({ page, slot }: MessageLocation, generation: number): boolean {
+  return generationOf(page.recordAt(slot).bits) === generation;
 }
 
 /** A limit does not end the merge, because later entries, queues, keys and files can still fit. */
