@@ -224,7 +224,7 @@ describe('a backup that lacks the contents of more files than one frame can name
   this.timeout(120_000);
   const shared = useSharedCluster({ nodes: 1 });
 
-  it('lets `restore` copy the other data, and report the number of those files and their first paths', async () => {
+  it('lets `restore` copy the other data, and fail with the number of those files and their first paths', async () => {
     const { cluster, client } = shared();
     const paths = Array.from({ length: 1100 }, (_, i) => `${1000 + i}`.padEnd(1000, 'x'));
     for (let first = 0; first < paths.length; first += 50)
@@ -235,8 +235,9 @@ describe('a backup that lacks the contents of more files than one frame can name
     await runIn(cluster, 'concord CONNECT backup many');
     await client.files.remove('readable');
     const { code, out, err } = await runIn(cluster, 'concord CONNECT --json restore many.incomplete --file "*"');
-    expect(code, out + err).to.equal(0);
-    const { files, left_out } = JSON.parse(out).result;
+    const { error } = JSON.parse(out);
+    expect([code, error?.code], out + err).to.deep.equal([1, 'NO_COPY']);
+    const { files, left_out } = error.details;
     expect(files).to.equal(1);
     expect(left_out).to.deep.include({ unreadable_files: 1100, unreadable_paths: paths.slice(0, 100) });
     expect(out + err).to.include('and 1090 more');
