@@ -255,9 +255,7 @@ const QUEUES: Record<string, Activity> = {
   },
   async restoredQueue({ client, name, sleep }) {
     const target = { queue: name };
-    await client.command('queue.skip_ids', [(await client.queue('jobs').produce(1)).id + 1], {
-      group: client.groupOf(name),
-    });
+    await client.command('queue.skip_ids', [(await client.queue('jobs').produce(1)).id + 1], target);
     while ((await client.command('queue.restore_begin', ['archive', [], 1], target)).value !== 'ready')
       await sleep(100);
     const records: NumberedRecord[] = [[1, ['job', [1, 'waiting', Buffer.of(1), []]]]];

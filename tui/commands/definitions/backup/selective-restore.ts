@@ -110,9 +110,11 @@ export class SelectiveRestore {
   async skipForeignIds(): Promise<void> {
     const storedId = this.queues.values().reduce((highest, { outline }) => Math.max(highest, outline.last_id), 0);
     const last_id = raiseCounter(storedId, counterLevelAt(Date.now()));
-    for (const group of this.#cluster.groups)
-      if (group !== COORDINATION_GROUP)
-        await this.#cluster.command('queue.skip_ids', [last_id], { ...this.#options, group });
+    const shards = new Set(this.#cluster.groups.filter((group) => group !== COORDINATION_GROUP));
+    // A command reaches a shard through any name that belongs to it.
+    for (let name = 0; shards.size > 0; name++)
+      if (shards.delete(this.#cluster.groupOf(`${name}`)))
+        await this.#target.send('queue.skip_ids', [last_id], `${name}`);
   }
 
   /** Writes the planned data. `isForeign`: the backup is of another cluster. */
