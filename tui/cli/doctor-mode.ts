@@ -36,6 +36,7 @@ import {
   inspectLocalClusterMachine,
   lacksIdentityFile,
   type PidsByNode,
+  SUBPROCESS_TIMEOUT_MS,
 } from '../tools/doctor/machine.js';
 import {
   checkMembership,
@@ -100,7 +101,8 @@ async function diagnose(options: GlobalOptions): Promise<Diagnosis> {
     // Skip the cluster check if there are no addresses, because connecting would use the local cluster.
     const clusterCheck =
       addresses.length === 0 ? CLUSTER_NOT_CHECKED : await checkCluster({ ...options, connect: addresses }, ownProcess);
-    return buildDiagnosis(clusterCheck, await inspectDeployedMachine(node.file, clusterCheck.runningPids));
+    const timeout_ms = Math.max(SUBPROCESS_TIMEOUT_MS, options.timeout);
+    return buildDiagnosis(clusterCheck, await inspectDeployedMachine(node.file, clusterCheck.runningPids, timeout_ms));
   }
   if (connect.length > 0) return buildDiagnosis(await checkCluster(options), null);
   // Do not start a stopped local cluster, because the user may be diagnosing why it is not running.

@@ -38,8 +38,10 @@ export interface NodeFacts {
 
 export interface MachineFacts {
   readonly configPath: string;
-  /** Why a node cannot start with this configuration, or '' if it is valid. */
+  /** Why a node cannot start with this configuration, or '' if it is valid or was not checked. */
   readonly configError: string;
+  /** Why `concord-node --check` gave no verdict, as in `did not finish within 10s`. */
+  readonly configCheckFailure?: string | undefined;
   readonly nodes: readonly NodeFacts[];
   readonly settings: {
     readonly memory_budget: number;
@@ -67,11 +69,19 @@ const WEEK_MS = 7 * DAY_MS;
 
 /** `now` is in ms since the Unix epoch. */
 export function diagnoseMachine(facts: MachineFacts, now: number): DoctorFinding[] {
-  const { configPath, configError, nodes, disk, isClockSynced } = facts;
+  const { configPath, configError, configCheckFailure, nodes, disk, isClockSynced } = facts;
   return [
     ...(configError === ''
       ? []
       : [errorFinding(configError, `fix ${configPath}: the node cannot start with this configuration`)]),
+    ...(configCheckFailure === undefined
+      ? []
+      : [
+          warningFinding(
+            `the settings were not checked: \`concord-node --check\` ${configCheckFailure}`,
+            'check the load and the free memory of this machine, and run `doctor` again with a longer --timeout',
+          ),
+        ]),
     ...nodes.flatMap(({ id, portErrors }) =>
       portErrors.map((reason) =>
         errorFinding(

@@ -1,5 +1,5 @@
 /** Collects facts about this machine for `doctor`: its disk, memory, clock, ports and node configuration. */
-import { execFile } from 'node:child_process';
+import { type ExecFileException, execFile } from 'node:child_process';
 import { closeSync, existsSync, fdatasyncSync, openSync, rmSync, statfsSync, statSync, writeSync } from 'node:fs';
 import { totalmem } from 'node:os';
 import { dirname, join } from 'node:path';
@@ -13,6 +13,7 @@ import { readMemoryLimit } from '../../../protocol/platform/memory-limit.js';
 import { type CertificatePaths, readCredentials } from '../../../protocol/tls/certificate-files.js';
 import type { ChainExpiry } from '../../../protocol/tls/chain.js';
 import { readOwnNode } from '../../config/own-node.js';
+import { formatDuration } from '../../format/format.js';
 import { tryOr } from '../../platform/control-flow.js';
 import { readProcFile } from '../../platform/procfs.js';
 import { NODE_PROGRAM } from '../../supervisor/attach.js';
@@ -25,7 +26,7 @@ const execFileAsync = promisify(execFile);
 
 const FSYNC_SAMPLE_COUNT = 20;
 const SYNC_TEST_BLOCK = Buffer.alloc(4096, 1);
-const SUBPROCESS_TIMEOUT_MS = 10_000;
+export const SUBPROCESS_TIMEOUT_MS = 10_000;
 
 /** File system types from statfs(2). Network: NFS, SMB, CIFS, SMB2 and Ceph. Memory: tmpfs and ramfs. */
 const NETWORK_FS_TYPES: ReadonlySet<number> = new Set([0x6969, 0x517b, 0xff534d42, 0xfe534d42, 0x00c36400]);
@@ -34,34 +35,47 @@ const MEMORY_FS_TYPES: ReadonlySet<number> = new Set([0x01021994, 0x858458f6]);
 export type PidsByNode = ReadonlyMap<string, number>;
 
 /** Inspects a machine with a deployed node. `file` is its configuration, or '' if it uses environment variables. */
-export async function inspectDeployedMachine(file: string, pids: PidsByNode): Promise<MachineFacts> {
+export async function inspectDeployedMachine(
+  file: string,
+  pids: PidsByNode,
+  timeout_ms = SUBPROCESS_TIMEOUT_MS,
+): Promise<MachineFacts> {
   const settings = readOwnNode(file);
   const { id, listenAddress, httpAddress } = settings;
-  const configError = await execFileAsync(
-    process.execPath,
-    [NODE_PROGRAM, '--check', ...(file === '' ? [] : ['--config', file])],
-    {
-      timeout: SUBPROCESS_TIMEOUT_MS,
-    },
-  ).then(
-    () => '',
-    ({ stderr, message }) =>
-      String(stderr || message)
-        .replace(/^concord-node: /, '')
-        .trim(),
-  );
+  const check = await checkConfig(file, timeout_ms);
+  const isValid = check.configError === '' && check.configCheckFailure === undefined;
   return {
     ...(await inspectSystem(settings.dataDirectory)),
     configPath: file || 'the CONCORD_NODE_* variables',
-    configError,
+    ...check,
     // Check the ports only if the configuration is valid, because otherwise the addresses are unknown.
-    nodes: [
-      await inspectNode(id, settings.dataDirectory, configError === '' ? [listenAddress, httpAddress] : [], pids),
-    ],
+    nodes: [await inspectNode(id, settings.dataDirectory, isValid ? [listenAddress, httpAddress] : [], pids)],
     settings: settings.resourceLimits,
     // Ignore an unusable certificate here, because `concord-node --check` reports it.
     certificateExpiry: tryOr(() => readChainExpiry(settings.certificatePaths), null),
   };
+}
+
+async function checkConfig(
+  file: string,
+  timeout_ms: number,
+): Promise<Pick<MachineFacts, 'configError' | 'configCheckFailure'>> {
+  const args = [NODE_PROGRAM, '--check', ...(file === '' ? [] : ['--config', file])];
+  try {
+    await execFileAsync(process.execPath, args, { timeout: timeout_ms, killSignal: 'SIGKILL' });
+    return { configError: '' };
+  } catch (error) {
+    const { code, killed, signal, stderr, message } = error as ExecFileException;
+    // Only an exit code is a verdict on the settings.
+    if (typeof code === 'number')
+      return {
+        configError: String(stderr || message)
+          .replace(/^concord-node: /, '')
+          .trim(),
+      };
+    if (killed) return { configError: '', configCheckFailure: `did not finish within ${formatDuration(timeout_ms)}` };
+    return { configError: '', configCheckFailure: signal ? `was ended by ${signal}` : `could not run (${code})` };
+  }
 }
 
 function readChainExpiry(paths: CertificatePaths): ChainExpiry {

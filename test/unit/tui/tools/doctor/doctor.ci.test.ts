@@ -152,6 +152,17 @@ describe('concord doctor', () => {
       expect(nodes).to.deep.equal([{ id: 'n1', isResponding: false, portErrors: [], openFileLimit: null }]);
     });
 
+    it('warns that the settings were not checked if the check times out, and does not blame them', async () => {
+      await inspectNode('');
+      const { configError, configCheckFailure } = await inspectDeployedMachine(
+        join(directory, 'node.yaml'),
+        new Map(),
+        1,
+      );
+      const findings = diagnoseMachine({ ...HEALTHY_MACHINE, configError, configCheckFailure }, NOW);
+      expect(expectSingleFinding(findings)).to.match(/^warning: the settings were not checked: .* did not finish/);
+    });
+
     it("does not report the ports as in use if the node's process holds the data directory lock", async () => {
       const data = join(directory, 'locked');
       mkdirSync(data);
