@@ -3,7 +3,7 @@
 # registry that Kubernetes can pull from. Before you apply it to an existing cluster, read node/docs/containers.md.
 #
 # `npm run chart` generates this file from the Helm chart in configs/helm/concord.
-# Digest of the chart and of this file: 6e14fc7f24e0d3d2
+# Digest of the chart and of this file: ce751601e4272edd
 ---
 # Evict one node at a time, and only while all other nodes are ready.
 apiVersion: policy/v1

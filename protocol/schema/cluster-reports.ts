@@ -23,6 +23,14 @@ export function isUp({ state, isUpViaPeers }: MemberReport): boolean {
   return state !== null || isUpViaPeers === true;
 }
 
+/**
+ * True if the member can be relied on during a further failure. One that did not respond may be unable to write, and
+ * one with an expired certificate cannot replace a link that breaks.
+ */
+export function isDependable({ state }: MemberReport): boolean {
+  return state !== null && state.certificate_expired !== true;
+}
+
 /** Returns why a node's disk completes no writes, or null if it does. */
 export function diskFailureOf(
   state: Partial<Pick<NodeState, 'stall' | 'space'>> | null | undefined,
@@ -84,7 +92,7 @@ export function fileSafetyOf({ members: reports }: ClusterReports): FileSafety |
     const state = report?.state;
     // A leaving member stays until others have its files, but only while it is up.
     const isReliable = state?.file_copies?.confirmed !== false && (isNodeUp || !leaving);
-    return { id, isUp: isNodeUp && state?.stall == null, isReliable };
+    return { id, isUp: isNodeUp && state?.stall == null, isReliable, isDependable: isNodeUp && isDependable(report) };
   });
   const zones = new Map(newest?.members?.map(({ id, zone }) => [id, zone]));
   // Until a node has counted the copies, any file may have only one.

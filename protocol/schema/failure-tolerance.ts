@@ -6,6 +6,7 @@ import {
   diskFailureOf,
   fileSafetyOf,
   findNewestReplica,
+  isDependable,
   isUp,
   stayingMembers,
 } from './cluster-reports.js';
@@ -28,7 +29,10 @@ export interface FailureTolerance {
   readonly node_failures: number;
   /** Zone failures that the placement survives if all members are up; 0 without a quorum, null without zones. */
   readonly zone_failures: number | null;
-  /** How many more nodes can fail, given those that are down, resyncing or cannot write; null without a quorum. */
+  /**
+   * How many more nodes can fail; null without a quorum. A node counts as failed if it is down, is resyncing, cannot
+   * write, was not checked, or has an expired certificate.
+   */
   readonly node_failures_left: number | null;
   /** How many more zones can fail now; null if a quorum is already lost, or if no member has a zone. */
   readonly zone_failures_left: number | null;
@@ -113,8 +117,15 @@ export function computeQuorumMargins(status: ClusterReports): {
   // The voters of a group are unknown if none of its replicas responded.
   const known = quorums.filter(({ eligibleNodes }) => eligibleNodes.length > 0);
   const placementMargin = worstMargin(known.map((quorum) => failureMarginOf(quorum, quorum.eligibleNodes, zoneOf)));
-  const usableIn = ({ eligibleNodes, group }: QuorumRule) => eligibleNodes.filter((id) => isUsable(id, group));
-  const currentMargin = worstMargin(quorums.map((quorum) => failureMarginOf(quorum, usableIn(quorum), zoneOf)));
+  const dependable = new Set(status.members.filter(isDependable).map(({ id }) => id));
+  const marginLeftOf = (quorum: QuorumRule) => {
+    const usable = quorum.eligibleNodes.filter((id) => isUsable(id, quorum.group));
+    if (failureMarginOf(quorum, usable, zoneOf) === null) return null;
+    // The other usable nodes keep the quorum working for now, but add nothing to its margin.
+    const counted = usable.filter((id) => dependable.has(id));
+    return failureMarginOf(quorum, counted, zoneOf) ?? { nodes: 0, zones: 0 };
+  };
+  const currentMargin = worstMargin(quorums.map(marginLeftOf));
   return { placement: placementMargin ?? { nodes: 0, zones: 0 }, current: currentMargin };
 }
 

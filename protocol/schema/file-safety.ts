@@ -8,6 +8,8 @@ export interface FileHolder {
   readonly id: string;
   /** True if the member can serve its copies now. */
   readonly isUp: boolean;
+  /** If false, the node's copies do not count for `marginLeft`, even if the node is up. Default: true. */
+  readonly isDependable?: boolean;
   /** False if the member may not have, or is about to lose, the copies that the census lists for it. */
   readonly isReliable: boolean;
 }
@@ -64,7 +66,7 @@ export function assessFiles(census: FileCensus, members: readonly FileHolder[], 
     lost,
     unreachable: sumFiles(held.filter(({ on }) => !on.some((id) => up.includes(id)))),
     margin: worstMargin(reliable),
-    marginLeft: worstMargin(reliable.filter((id) => up.includes(id))),
+    marginLeft: worstMargin(idsOf(({ isUp, isReliable, isDependable = true }) => isUp && isReliable && isDependable)),
     findAtRisk: (goal) =>
       sumFiles(
         held.filter((group) => {

@@ -687,6 +687,8 @@ export interface NodeState {
   readonly clocks?: ClockSkew | null;
   /** When the node's certificate expires, in Unix ms, if within a week; otherwise null. Absent in older releases. */
   readonly certificate_ends?: number | null;
+  /** True if `certificate_ends` has passed by the node's clock. Absent without a certificate, and up to 0.10.0. */
+  readonly certificate_expired?: boolean;
   /** The subject of the CA certificate that expires at `certificate_ends`, if one does; otherwise ''. Absent up to 0.9.0. */
   readonly expiring_ca?: string;
   /** Up to 16 nearly reached limits of the Raft groups that the node leads, fullest first. Absent up to 0.4.0. */

@@ -12,7 +12,6 @@ import { CommandCall } from '../connection/command-call.js';
 import { fetchAuthorityStatus } from '../health/certificate-authorities.js';
 import type { ClusterStatus } from '../health/cluster-status.js';
 import { connectionNotes } from '../health/limit-problems.js';
-import { reachabilityNotes } from '../health/link-problems.js';
 import { fetchSettledStatus } from '../health/settled-status.js';
 import { EXIT } from '../line-mode/exit-code.js';
 import { createClusterHandle } from '../line-mode/line-mode.js';
@@ -156,7 +155,6 @@ async function checkCluster(options: GlobalOptions, ownProcess: OwnNodeProcess |
         ...findings,
       ],
       notes: [
-        ...reachabilityNotes(status),
         ...describeDrainedNodes(status, options.place),
         ...connectionNotes(status).map((note) => options.place.render(note)),
         ...notes,

@@ -162,23 +162,22 @@ export function uncheckedGroups(status: ClusterStatus): string[] {
   return groupRows(status, status.groups).flatMap(({ group, replicas }) => (replicas.length === 0 ? [group] : []));
 }
 
-/** Reports Raft groups whose state is unknown as a problem, but only while a member is down. */
 export function uncheckedGroupProblems(status: ClusterStatus): HealthProblem[] {
   const groups = uncheckedGroups(status);
-  if (groups.length === 0 || status.members.every(isUp)) return [];
+  if (groups.length === 0) return [];
   const unreachable = formatList(status.members.filter(({ isUpViaPeers }) => isUpViaPeers).map(({ id }) => id));
-  return [{ description: describeUnchecked(groups), remedy: `check again when this client can reach ${unreachable}` }];
+  return [
+    {
+      description: `${formatNames(groups)}: availability is unknown, because no reachable node has a replica`,
+      remedy: `check again when this client can reach ${unreachable}`,
+    },
+  ];
 }
 
-function describeUnchecked(groups: readonly string[]): string {
-  return `${formatNames(groups)}: availability is unknown, because no reachable node has a replica`;
-}
-
-/** Returns notes on members that are up although this client cannot reach them. */
-export function reachabilityNotes(status: ClusterStatus): string[] {
-  const groups = status.members.every(isUp) ? uncheckedGroups(status) : [];
-  const notes = status.members
-    .filter(({ isUpViaPeers }) => isUpViaPeers)
-    .map(({ id, address }) => `${id} is up, but this client cannot reach it at ${address}: its state was not checked`);
-  return groups.length === 0 ? notes : [...notes, describeUnchecked(groups)];
+/** Describes a member that exchanges heartbeats with its peers, but did not respond to this client. */
+export function uncheckedMemberProblem({ id, address }: MemberStatus): HealthProblem {
+  return {
+    description: `${id} is up, but this client cannot reach it at ${address}: its state was not checked`,
+    remedy: `check the network to ${address}, and run \`sudo concord doctor\` on the machine of ${id}: the node may be overloaded, or its certificate may have expired`,
+  };
 }

@@ -18,6 +18,7 @@ import {
   quorumAdvice,
   uncheckedGroupProblems,
   uncheckedGroups,
+  uncheckedMemberProblem,
 } from './link-problems.js';
 import { describeRisk, type FragileGroup } from './risk.js';
 import { snapshotProblems } from './snapshot-problems.js';
@@ -87,11 +88,15 @@ function clockProblems({ members }: ClusterStatus): HealthProblem[] {
 
 /** Reports certificates that have expired or expire within a week. After expiry, connections to the node fail. */
 function certificateProblems({ members }: ClusterStatus): HealthProblem[] {
-  return members.flatMap(({ id, state }) => {
+  return members.flatMap(({ id, state }): HealthProblem | [] => {
     const expiresAt = state?.certificate_ends;
     if (typeof expiresAt !== 'number') return [];
-    const description = `${describeExpiring(state?.expiring_ca)} of ${id} expires on ${new Date(expiresAt).toISOString().slice(0, 10)}: renew it`;
-    return [{ description, remedy: renewalAdviceFor(state?.expiring_ca) }];
+    const certificate = `${describeExpiring(state?.expiring_ca)} of ${id}`;
+    const day = new Date(expiresAt).toISOString().slice(0, 10);
+    const remedy = renewalAdviceFor(state?.expiring_ca);
+    return state?.certificate_expired
+      ? { description: `${certificate} expired on ${day}, so new connections fail: renew it`, remedy, isOutage: true }
+      : { description: `${certificate} expires on ${day}: renew it`, remedy };
   });
 }
 
@@ -106,7 +111,7 @@ export function renewalAdviceFor(expiring_ca = ''): string {
 
 function nodeProblems(status: ClusterStatus, member: MemberStatus): HealthProblem[] {
   const { id, state } = member;
-  if (state === null) return [];
+  if (state === null) return [uncheckedMemberProblem(member)];
   const { repair, space, stall, pressure, refused } = state;
   const groups = [...modelOf(status).groups.values()];
   const lostLeader = groups.filter(({ detached }) => detached.includes(id)).map((group) => group.id);

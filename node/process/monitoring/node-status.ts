@@ -16,7 +16,7 @@ import { OPERATIONS, type ResultOf } from '../../../protocol/schema/operations.j
 import { fromPairs } from '../../../protocol/schema/primitives/named-values.js';
 import { lockModeName } from '../../../protocol/schema/services/locks.js';
 import { SESSION_SERVICE } from '../../../protocol/schema/services/sessions.js';
-import { CERTIFICATE_WARNING_MS } from '../../../protocol/tls/chain.js';
+import { CERTIFICATE_WARNING_MS, describeExpiring } from '../../../protocol/tls/chain.js';
 import type { KeyEvictor } from '../../cache/key-evictor.js';
 import type { LossReporter } from '../../cache/loss-reporter.js';
 import type { NodeCache } from '../../cache/node-cache.js';
@@ -184,6 +184,7 @@ export function buildNodeState(sources: StatusSources): NodeState {
     served: groups.commandCounts.applicationTotal + groups.readCounts.applicationTotal + cache.servedCount,
     clocks: network.members.clocks.findWrongClocks(network.members.allIds()),
     certificate_ends: isExpiring ? expiresAt : null,
+    ...(env.certificate && { certificate_expired: describeExpiredCertificate(sources) !== null }),
     expiring_ca: isExpiring ? (env.certificate?.expiring_ca ?? '') : '',
     near_limits: findLimitWarnings(groups),
     connection_warnings: findConnectionWarnings(options.id, network.slots),
@@ -369,6 +370,13 @@ export function describeDiskProblem({ diskWatchdog, diskGuard }: StatusSources):
   if (stall !== null)
     return `the disk is stalled: a write to ${stall.file} has not finished for ${Math.round(stall.since_ms / 1000)} s`;
   return diskGuard.spaceStatus === 'full' ? 'the disk is full' : null;
+}
+
+/** Describes the expired certificate of the node's chain, or returns null if none has expired. */
+export function describeExpiredCertificate({ env }: StatusSources): string | null {
+  const { certificate } = env;
+  if (certificate === undefined || env.wall() < certificate.expires_at) return null;
+  return `${describeExpiring(certificate.expiring_ca)} has expired, so new connections fail: renew it`;
 }
 
 function awaitedClientsField({ returningClients }: StatusSources): Pick<NodeState, 'awaited_clients'> {

@@ -20,7 +20,13 @@ import { OlderCopyError, StorageError } from '../../storage/errors.js';
 import type { NodeHandlers, NodeOptions } from '../config/node-options.js';
 import { describeFileBacklog } from '../monitoring/file-status.js';
 import type { MetricsRegistry } from '../monitoring/metrics.js';
-import { buildNodeState, catchUpStatus, describeDiskProblem, describeLag } from '../monitoring/node-status.js';
+import {
+  buildNodeState,
+  catchUpStatus,
+  describeDiskProblem,
+  describeExpiredCertificate,
+  describeLag,
+} from '../monitoring/node-status.js';
 import type { IterationScope, MainLoopHandlers } from './main-loop.js';
 import { type NodeStorage, Subsystems } from './subsystems.js';
 
@@ -492,7 +498,7 @@ export class Node {
 
   /** Returns why this node is not ready for clients or for a peer to stop, or null. Ignores missing leaders. */
   notReadyReason(): string | null {
-    return this.#describeLag() ?? describeFileBacklog(this.#subsystems);
+    return describeExpiredCertificate(this.#subsystems) ?? this.#describeLag() ?? describeFileBacklog(this.#subsystems);
   }
 
   #describeLag(): string | null {
@@ -506,6 +512,7 @@ export class Node {
   notInQuorumReason(): string | null {
     const { stateStorage, quorumProbe, returningClients } = this.#subsystems;
     return (
+      describeExpiredCertificate(this.#subsystems) ??
       this.#notReadyError()?.message ??
       describeDiskProblem(this.#subsystems) ??
       describeLag(stateStorage.repair !== null, []) ??

@@ -7,12 +7,14 @@ import { expect } from 'chai';
 import { identityPath } from '../../../node/storage/identity.js';
 import { classifyNodeFile } from '../../../node/storage/node-files.js';
 import { toEnvVarName } from '../../../protocol/config/settings.js';
+import type { NodeState } from '../../../protocol/schema/node-state.js';
 import {
   pemPathsIn,
   readStoredTlsName,
   TLS_NAME_FILE,
   writePemFiles,
 } from '../../../protocol/tls/certificate-files.js';
+import { findFreeAddresses } from '../../../tui/supervisor/ports.js';
 import { TestCertificateAuthority } from '../../support/certificate-authority.js';
 import { type TestCluster, useClusters } from '../../support/processes/cluster.js';
 import { CLI_PROGRAM, NODE_PROGRAM } from '../../support/processes/programs.js';
@@ -35,9 +37,9 @@ describe('the name in the certificates of a cluster', () => {
   const storedName = (id: string) => readStoredTlsName(cluster.node(id).plan.data);
   const waitForName = (id: string, name: string) => until(`${id} has stored ${name}`, () => storedName(id) === name);
 
-  async function start(nodes: number, name = NAME): Promise<void> {
+  async function start(nodes: number, name = NAME, otherFlags: readonly string[] = []): Promise<void> {
     const flags = Object.entries(pemPathsIn(directory)).flatMap(([setting, path]) => [`--${setting}`, path]);
-    cluster = await makeCluster({ nodes, flags });
+    cluster = await makeCluster({ nodes, flags: [...flags, ...otherFlags] });
     await cluster.start();
     for (const id of cluster.nodes.keys()) await waitForName(id, name);
   }
@@ -233,6 +235,28 @@ describe('the name in the certificates of a cluster', () => {
     expect(run(CLI_PROGRAM, 'nodes', '--secret-file', file, '--timeout', '1s').output).to.include('a new secret');
     expect(run(CLI_PROGRAM, 'user', 'app', 'forget').status).to.equal(0);
     await expectAccess(newSecret);
+  });
+
+  it('is live but not ready while its certificate has expired, and ready after a reload', async () => {
+    const [http = ''] = await findFreeAddresses(1);
+    const probe = async () => {
+      const paths = ['healthz', 'readyz', 'readyz/quorum'];
+      return (await Promise.all(paths.map(async (path) => (await fetch(`http://${http}/${path}`)).status))).join();
+    };
+    install(NAME);
+    await start(1, NAME, ['--http', http]);
+    await until('n1 is ready', async () => (await probe()) === '200,200,200');
+    await using client = await cluster.client({ secret: issueSecret('read', 'all') });
+    const isReportedExpired = async () => ((await client.admin('status', null)).value as NodeState).certificate_expired;
+    const notAfter_days = 5 / 86_400;
+    writePemFiles(pemPathsIn(directory), authority.issueNodeCertificate('node', { dnsNames: [NAME], notAfter_days }));
+    await reload('certificate renewed');
+    await until('n1 is not ready', async () => (await probe()) === '200,503,503');
+    expect(await isReportedExpired()).to.equal(true);
+    install(NAME);
+    await reload('certificate renewed');
+    await until('n1 is ready again', async () => (await probe()) === '200,200,200');
+    expect(await isReportedExpired()).to.equal(false);
   });
 
   it('names an expiring intermediate in the log, --check, health, doctor and the metric', async () => {

@@ -13,11 +13,10 @@ const FASTER_LINK_KBIT = 100_000;
 /** Longer than the pause between two attempts of any check in the manual. */
 const CHECK_PAUSE_MS = 2000;
 
-/** Runs the manual's check, with a shorter pause between its attempts. */
 function runSafetyCheck(operator: Operator, machine: SimulatedMachine): Promise<string> {
   const block = readCodeBlocks('maintenance').find(({ heading }) => heading === SAFETY_HEADING);
   if (block === undefined) throw new Error(`maintenance.md has no commands under "${SAFETY_HEADING}"`);
-  return operator.run(machine, `sleep() { command sleep 0.1; }; ${block.text}`);
+  return operator.run(machine, block.text);
 }
 
 /**
@@ -38,10 +37,8 @@ export async function awaitSafety(
     verify(!receivers.some(isComplete), 'the Raft groups are in place before the files');
     for (const machine of receivers) machine.limitIncomingBandwidth(FASTER_LINK_KBIT);
   }
-  // `health` skips a node whose state does not cross the busy link in time. The cluster must survive even then.
-  const lastAttempt = (await checked).split(/^survives /m).at(-1) ?? '';
-  const reached = receivers.filter(({ address }) => !lastAttempt.includes(`cannot reach it at ${address}:`));
-  verify(reached.every(isComplete), 'the check has waited for the files on each node that it reached');
+  await checked;
+  verify(receivers.every(isComplete), 'the check has waited for the files on each node');
 }
 
 /** Waits until the Raft groups survive a failure, and then until a check that ignores files would have passed. */

@@ -22,7 +22,15 @@ import {
 } from './cluster-safety.js';
 import { isNodePresent, isTransferringLeader, selectGroups, selectModel, unwritableNodes } from './group-summaries.js';
 import type { NodeView, ScreenState } from './screen-state.js';
-import { activeFaults, isLive, isLoginRefused, isStatusForbidden, selectAvoidances, sortedNodes } from './selectors.js';
+import {
+  absenceOf,
+  activeFaults,
+  isLive,
+  isLoginRefused,
+  isStatusForbidden,
+  selectAvoidances,
+  sortedNodes,
+} from './selectors.js';
 
 export interface HealthSummary {
   readonly level: 'unknown' | 'good' | 'warn' | 'bad';
@@ -194,6 +202,7 @@ function availableSummary(
     );
   const slowWarnings = describeAvoided(false);
   const expiry = describeCertificateExpiry(nodes.filter((node) => isLive(state, node)));
+  const unchecked = nodes.filter((node) => absenceOf(state, node) === 'down' && !missing.includes(node));
   const shortestTexts = [
     ...(low.length > 0 ? [', but a disk is nearly full'] : []),
     ...(expiry.length > 0 ? [', but a certificate expires'] : []),
@@ -201,6 +210,7 @@ function availableSummary(
   ];
   const warnings = [
     ...(missing.length > 0 ? [`${formatNodeIds(missing)} ${missing.length === 1 ? 'is' : 'are'} missing`] : []),
+    ...(unchecked.length > 0 ? [`the TUI cannot reach ${formatNodeIds(unchecked)}`] : []),
     ...(disks === '' ? [] : [disks]),
     ...(low.length > 0 ? [`the disk of ${formatNodeIds(low)} is nearly full`] : []),
     ...fileWarnings.slice(0, 1),
@@ -225,12 +235,17 @@ function availableSummary(
       ...brief,
       ...shortestTexts,
     ] as const;
-    return { ...base, texts, remedyCommand: remedyCommand || (slowWarnings.length > 0 ? 'status' : '') };
+    return {
+      ...base,
+      texts,
+      remedyCommand: remedyCommand || (unchecked.length > 0 ? 'health' : slowWarnings.length > 0 ? 'status' : ''),
+    };
   }
-  if (spareNodes === 0)
+  // The tolerance is unknown until a replica of every Raft group, and every node that is connecting, has reported.
+  const isKnown = spareNodes !== null && nodes.every((node) => absenceOf(state, node) !== 'connecting');
+  if (isKnown && spareNodes === 0)
     return { ...base, texts: [', but no node failure is tolerated', ', at risk', ''], remedyCommand: 'status' };
-  // The tolerance is unknown until a replica of every Raft group has reported.
-  const tolerance = spareNodes === null ? '' : `, ${describeTolerance(spareNodes)} can fail`;
+  const tolerance = isKnown ? `, ${describeTolerance(spareNodes)} can fail` : '';
   const drained = describeAvoided(true).join(', ');
   return {
     level: 'good',
@@ -260,12 +275,14 @@ function describeFileWarnings(state: ScreenState, hasTooFewCopies: boolean): str
 
 function describeCertificateExpiry(nodes: readonly NodeView[]): string[] {
   const expiring = nodes.flatMap(({ id, told }) =>
-    told.certificate_ends == null ? [] : [{ id, expiresAt: told.certificate_ends, ca: told.expiring_ca }],
+    told.certificate_ends == null
+      ? []
+      : [{ id, expiresAt: told.certificate_ends, ca: told.expiring_ca, isExpired: told.certificate_expired }],
   );
   const [first] = expiring.sort((a, b) => a.expiresAt - b.expiresAt);
   if (first === undefined) return [];
   return [
-    `${describeExpiring(first.ca)} of ${first.id} expires on ${new Date(first.expiresAt).toISOString().slice(0, 10)}`,
+    `${describeExpiring(first.ca)} of ${first.id} ${first.isExpired ? 'expired' : 'expires'} on ${new Date(first.expiresAt).toISOString().slice(0, 10)}`,
   ];
 }
 

@@ -16,7 +16,6 @@ import { formatRecord, formatTable, formatTableOrNone, type TableRow } from '../
 import { avoidanceNotes, avoidancesOf, nameAvoidance } from '../../../health/avoided-members.js';
 import { type ClusterStatus, fetchClusterStatus, findLeaderId } from '../../../health/cluster-status.js';
 import { connectionNotes } from '../../../health/limit-problems.js';
-import { reachabilityNotes } from '../../../health/link-problems.js';
 import { describeProblems } from '../../../health/problems.js';
 import { fetchSettledStatus } from '../../../health/settled-status.js';
 import { groupRows, memberQuorum, type NodeRow, nodeRows } from '../../../health/status-rows.js';
@@ -26,6 +25,7 @@ import { LISTED_ROWS_MAX } from '../../../syntax/limits.js';
 import { ReplyRows } from '../complete-listing.js';
 import { defineCommand } from '../define-command.js';
 import { markPartial } from '../partial-results.js';
+import { awaitHealth } from './health-check.js';
 import { listSessions } from './list-sessions.js';
 import { LOG_ROWS_FORMAT, type LogRow, toDisplayedLogRow } from './log-rows.js';
 import { addNode, describeForcedRemoval, removeNode } from './members.js';
@@ -51,7 +51,7 @@ export const CLUSTER_COMMANDS = {
     returns: '{cluster, quorum, groups, nodes, warnings, tolerance}',
     help: 'show an overview of nodes, Raft groups and fault tolerance',
     details:
-      'Each node reports its own state, so the rows are not a snapshot of one instant.\n`quorum`: {up, needed, of}, the numbers of nodes that are up, that are needed for a quorum, and in total.\n`tolerance`: {replicas, node_failures, zone_failures, node_failures_left, zone_failures_left, memory_write_failures, limited_by_files}, the failures that the current placement of replicas and file copies survives with all nodes up. The _left fields count the further failures that it survives now, and are null without a quorum. If any Raft group or the file storage lacks a quorum of nodes that can write, the other numbers of failures are 0, because the responding nodes may not know the current placement. `limited_by_files` is true while files have fewer copies than the Raft groups need.',
+      'Each node reports its own state, so the rows are not a snapshot of one instant.\n`quorum`: {up, needed, of}, the numbers of nodes that are up, that are needed for a quorum, and in total.\n`tolerance`: {replicas, node_failures, zone_failures, node_failures_left, zone_failures_left, memory_write_failures, limited_by_files}, the failures that the current placement of replicas and file copies survives with all nodes up. The _left fields count the further failures that it survives now, and are null without a quorum. They count a node as failed if it could not be checked or its certificate has expired. If any Raft group or the file storage lacks a quorum of nodes that can write, the other numbers of failures are 0, because the responding nodes may not know the current placement. `limited_by_files` is true while files have fewer copies than the Raft groups need.',
     examples: ['status', 'status --json'],
     format: { description: 'a summary line, and tables of nodes and Raft groups', text: formatStatus },
     async run(_, call) {
@@ -84,16 +84,20 @@ export const CLUSTER_COMMANDS = {
   }),
   health: defineCommand({
     section: 'cluster',
+    flags: [
+      { name: 'safe', kind: 'switch', help: 'also require that the cluster survives the loss of any one node' },
+      { name: 'wait', kind: 'wait', help: 'how long to wait for the check to pass (default: 0)' },
+    ],
     effect: 'reads',
     returns: '{healthy, problems}',
     help: 'check that nodes are up, groups have leaders and files are safe',
-    details: '',
-    failsIf: 'the cluster is not healthy',
-    examples: ['health', 'health --json'],
+    details:
+      'A node that cannot be checked is a problem, even if the other nodes reach it. With --wait, the check is repeated until it passes, also while no node responds. When the time is up, the result is that of the last check.',
+    failsIf: 'the cluster is not healthy or, with --safe, would not survive a node failure',
+    examples: ['health', 'health --json', 'health --safe --wait 10m'],
     format: { description: '`healthy`, or `not healthy` and a line for each problem', text: formatHealth },
-    async run(_, call) {
-      const status = await fetchSettledStatus(call);
-      const problems = describeProblems(status, call.place);
+    async run({ flags }, call) {
+      const { status, problems } = await awaitHealth(flags, call);
       const healthy = problems.length === 0;
       return { result: { healthy, problems }, ...(healthy ? {} : { unwell: true }), ...getStatusNotes(status) };
     },
@@ -376,7 +380,7 @@ export const CLUSTER_COMMANDS = {
 } as const;
 
 function getStatusNotes(status: ClusterStatus): Pick<CommandOutcome, 'notes'> {
-  return toNotesField([...reachabilityNotes(status), ...avoidanceNotes(status), ...connectionNotes(status)]);
+  return toNotesField([...avoidanceNotes(status), ...connectionNotes(status)]);
 }
 
 function toNotesField(notes: readonly Text[]): Pick<CommandOutcome, 'notes'> {

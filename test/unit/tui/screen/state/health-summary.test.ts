@@ -150,7 +150,7 @@ describe('cluster health summary', () => {
       expect(summarizeHealth(screen.state).texts.find(({ length }) => length <= 31)).to.include(reason);
     });
 
-  it('does not warn about a node that only the TUI cannot reach', () => {
+  it('warns about a node that only the TUI cannot reach, because its state is unknown', () => {
     const members = ['n1', 'n2', 'n3'].map((id) => ({ id, address: '', connected: true, leaving: false }));
     const screen = healthyScreen().observe({
       kind: 'status',
@@ -158,7 +158,15 @@ describe('cluster health summary', () => {
       whole: false,
       state: { members, responsive: ['n2', 'n3'] },
     });
-    expect(formatSummary(screen.observe(downEvent('n3', 'ETIMEDOUT')))).to.equal('AVAILABLE, any one node can fail');
+    expect(formatSummary(screen.observe(downEvent('n3', 'ETIMEDOUT')))).to.equal(
+      'AVAILABLE, but the TUI cannot reach n3: health',
+    );
+  });
+
+  it('reports an expired certificate', () => {
+    const state = { certificate_ends: Date.UTC(2027, 0, 2), certificate_expired: true };
+    const screen = localClusterScreen().observe({ kind: 'status', node: 'n1', whole: false, state });
+    expect(formatSummary(screen)).to.equal('AVAILABLE, but the certificate of n1 expired on 2027-01-02');
   });
 
   it('reports the connection error if no node responds', () => {

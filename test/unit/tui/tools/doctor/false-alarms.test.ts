@@ -71,13 +71,16 @@ describe('health command', () => {
     ['follower', 'n3'],
     ['leader', 'n1'],
   ])
-    it(`counts a ${role} as up if only the client cannot reach it`, async () => {
+    it(`fails for a ${role} that only the client cannot reach, but reports no outage`, async () => {
       const context = contextWithNodeStates((id) =>
         id === unresponsive ? null : { responsive: id === 'n1' ? ['n2', 'n3'] : [] },
       );
-      const { result: health, notes } = await runLine(context, 'health');
-      expect(health).to.deep.equal(HEALTHY_RESULT);
-      expect(notes?.[0]).to.contain(`${unresponsive} is up, but this client cannot reach it`);
+      const { result: health, unwell } = await runLine(context, 'health');
+      expect(unwell).to.equal(true);
+      expect(health).to.have.property('problems').with.length(1);
+      expect(health)
+        .to.have.nested.property('problems[0]')
+        .that.contains(`${unresponsive} is up, but this client cannot reach it`);
     });
 
   it('reports a node that hung just before the status poll, although its connections are open', async () => {
