@@ -31,7 +31,7 @@ export interface SocketHandlers {
   established?(): void;
   /** The DNS lookup for an outgoing connection has started (true) or ended (false). */
   resolving?(isResolving: boolean): void;
-  /** The TLS handshake of an accepted connection waits until this node has time for it (true), or starts (false). */
+  /** A TLS dial, or an accepted connection's handshake, waits for its turn in this process (true) or starts (false). */
   queued?(isQueued: boolean): void;
   /** Receives incoming bytes. `chunk` is overwritten after the call, so copy any data that must be retained. */
   data(chunk: Buffer): void;

@@ -15,6 +15,7 @@
 import type { X509Certificate as Certificate, createHash as createHashFunction } from 'node:crypto';
 import type tlsModule from 'node:tls';
 import type { TrustSettings } from '../platform/env.js';
+import type { DialPacer } from './dial-pacer.js';
 
 export interface DialerModules {
   readonly tls: typeof tlsModule;
@@ -23,6 +24,8 @@ export interface DialerModules {
 }
 
 export interface DialHandlers {
+  /** Called when the dial waits for its turn in this thread (true), and when it starts (false). */
+  queued?(isQueued: boolean): void;
   /** Called when a TCP handshake is complete. One dial can open several connections. */
   established?(): void;
   /** Called with the certificate, as PEM, that has the key of a secret's CA. */
@@ -39,7 +42,7 @@ export type Dial = (
   handlers: DialHandlers,
 ) => () => void;
 
-export function createDialer({ tls, X509Certificate, createHash }: DialerModules): Dial {
+export function createDialer({ tls, X509Certificate, createHash }: DialerModules, pace: DialPacer): Dial {
   const CHAIN_LENGTH_MAX = 10;
   const CACHE_ENTRIES_MAX = 256;
   /** How long a connection waits for the verification at another node, which can have failed in the meantime. */
@@ -89,11 +92,27 @@ export function createDialer({ tls, X509Certificate, createHash }: DialerModules
   return (endpoint, { name, ca, allowPartialTrustChain = false, secrets = [] }, handlers) => {
     const address = `${endpoint.host} ${endpoint.port}`;
     const secretFor = (id: string | undefined) => secrets.find(({ authority }) => authority === id)?.text;
-    let activeSocket: tlsModule.TLSSocket;
+    let activeSocket: tlsModule.TLSSocket | undefined;
+    let withdraw: () => boolean;
     let isCancelled = false;
 
+    /** A reconnect has priority, because other connections can be waiting for its verification. */
+    function connect(...args: Parameters<typeof connectNow>): void {
+      const isReconnect = activeSocket !== undefined;
+      if (!isReconnect) handlers.queued?.(true);
+      withdraw = pace(() => {
+        if (!isReconnect) handlers.queued?.(false);
+        try {
+          connectNow(...args);
+        } catch (error) {
+          // The caller has returned, so an exception would end the application.
+          handlers.failed(error as Error);
+        }
+      }, isReconnect);
+    }
+
     /** `decide` keeps or closes the connection, and returns true if it is kept. Only its first call has an effect. */
-    function connect(
+    function connectNow(
       options: tlsModule.ConnectionOptions,
       onOpen: (socket: tlsModule.TLSSocket, decide: (isKept: boolean) => boolean) => void,
       onClose: (error: Error | null) => void,
@@ -214,7 +233,8 @@ export function createDialer({ tls, X509Certificate, createHash }: DialerModules
     }
     return () => {
       isCancelled = true;
-      activeSocket.destroy();
+      if (withdraw()) void Promise.resolve(null).then(handlers.failed);
+      else activeSocket?.destroy();
     };
   };
 }

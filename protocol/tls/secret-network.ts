@@ -1,5 +1,6 @@
 /** The network of a client that authenticates with a secret. `createDialer` verifies the nodes. */
 import { createHash, X509Certificate } from 'node:crypto';
+import timers from 'node:timers';
 import tls from 'node:tls';
 import { ConcordError } from '../errors.js';
 import { isAddress } from '../platform/address.js';
@@ -14,8 +15,12 @@ import {
 } from '../platform/real-env.js';
 import { type SecretSource, SecretStore } from '../secrets/secret-store.js';
 import { buildTrustOptions, type TrustOptions } from './chain.js';
+import { createDialPacer } from './dial-pacer.js';
 import { createDialer } from './dialer.js';
 import { clarifyTlsError } from './network.js';
+
+/** All clients share one pacer. It captures `setImmediate` now, before an application's tests can fake it. */
+const PACER = createDialPacer(timers.setImmediate);
 
 export class SecretNetwork implements Network {
   readonly identity: ClientIdentity;
@@ -23,7 +28,7 @@ export class SecretNetwork implements Network {
   readonly #explicitTrust: TrustOptions | null;
   /** The discovered CA certificates by key ID, which spare the keepalive thread its own discovery. */
   readonly #anchors = new Map<string, string>();
-  readonly #dial = createDialer({ tls, X509Certificate, createHash });
+  readonly #dial = createDialer({ tls, X509Certificate, createHash }, PACER);
 
   /** `ca`: PEM certificates to trust instead of the CA that the secret identifies. @throws ConcordError INVALID */
   constructor(source: SecretSource | SecretStore, ca?: string) {
@@ -51,6 +56,7 @@ export class SecretNetwork implements Network {
         deferred.attach(wrapSocket(socket, address));
         handlers.open(secret === undefined ? undefined : Buffer.from(secret));
       },
+      queued: (isQueued) => handlers.queued?.(isQueued),
       established: () => handlers.established?.(),
       discovered: (authority, anchor) => this.#anchors.set(authority, anchor),
       failed: close,

@@ -100,6 +100,7 @@ export class Connection {
   #closeReason: CloseReason | null = null;
   #handoffHandlers: SocketHandlers | null = null;
   #isTcpEstablished = false;
+  #dialQueueEnd_ms = Number.NEGATIVE_INFINITY;
   #needsFlush = false;
   #flushCount = 0;
   #writeCount = 0;
@@ -154,6 +155,12 @@ export class Connection {
     connection.#socket = env.network.connect(address, {
       ...connection.#createSocketHandlers(onOpen),
       resolving: (isResolving) => connection.#startDialTimeout(isResolving),
+      // The node is not to blame for the time in this process's queue.
+      queued: (isQueued) => {
+        connection.#dialQueueEnd_ms = isQueued ? Number.POSITIVE_INFINITY : env.scheduler.now();
+        if (isQueued) connection.#timeoutTimer?.cancel();
+        else connection.#startDialTimeout(false);
+      },
       established: () => {
         connection.#isTcpEstablished = true;
       },
@@ -211,6 +218,11 @@ export class Connection {
 
   get isConnecting(): boolean {
     return this.#state === 'connecting';
+  }
+
+  /** When the dial left this process's queue. Infinity while it waits there, and -Infinity if it never did. */
+  get dialQueueEnd_ms(): number {
+    return this.#dialQueueEnd_ms;
   }
 
   /** True if the other side's operating system has accepted this outgoing connection, but the node has not responded. */

@@ -122,6 +122,8 @@ export function createRenewer({ scheduler, network }: RenewerEnvironment): Sessi
     const { question, yes, renewed, ttl_ms, trust } = renewal.session;
     /** True if the node has accepted the TCP connection or, after its welcome, has responded to the last ping. */
     let isReachable = false;
+    /** True while the dial waits for its turn in this thread, where another dial would wait behind it. */
+    let isDialQueued = false;
     /** When the keepalive in flight was sent. Undefined if there is none. */
     let sent_ms: number | undefined;
     let received = Buffer.alloc(0);
@@ -179,7 +181,7 @@ export function createRenewer({ scheduler, network }: RenewerEnvironment): Sessi
       isWelcomed: false,
       isReusable: false,
       renew() {
-        if (!channel.isWelcomed) return isReachable;
+        if (!channel.isWelcomed) return isReachable || isDialQueued;
         const isUnderWay = isReachable || sent_ms === undefined;
         if (sent_ms === undefined) ask();
         // The pong distinguishes a leader that is slow to respond from a connection that was lost without notice.
@@ -193,6 +195,9 @@ export function createRenewer({ scheduler, network }: RenewerEnvironment): Sessi
       },
     };
     const handlers: SocketHandlers = {
+      queued(isQueued) {
+        isDialQueued = isQueued;
+      },
       established: onEstablished,
       open(secret) {
         onEstablished();

@@ -4,6 +4,7 @@ import type netModule from 'node:net';
 import type osModule from 'node:os';
 import type { MessagePort } from 'node:worker_threads';
 import { createResolver } from '../../platform/resolver.js';
+import { createDialPacer } from '../../tls/dial-pacer.js';
 import { createDialer, type Dial } from '../../tls/dialer.js';
 import { createRenewer, type KeepaliveSession, type SessionRenewer } from './renewer.js';
 
@@ -65,6 +66,7 @@ function threadMain(
               attachSocket(connected);
               handlers.open(secret === undefined ? undefined : Buffer.from(secret));
             },
+            queued: (isQueued) => handlers.queued?.(isQueued),
             established: () => handlers.established?.(),
             failed: (error) => handlers.close(error),
           });
@@ -100,7 +102,7 @@ export function buildThreadSource(): string {
     "import process from 'node:process';",
     "import tls from 'node:tls';",
     "import { parentPort as port } from 'node:worker_threads';",
-    `const dial = (${createDialer})({ tls, X509Certificate, createHash });`,
+    `const dial = (${createDialer})({ tls, X509Certificate, createHash }, (${createDialPacer})(setImmediate));`,
     `(${threadMain})(${createRenewer}, { net, dns, createResolver: ${createResolver}, dial, os, process, port });`,
   ].join('\n');
 }

@@ -98,6 +98,11 @@ class Attempt {
     this.connection = connection;
     this.isRestartable = isRestartable;
   }
+
+  /** When the attempt reached the network. Infinity while it waits for its turn in this process. */
+  get startedAt_ms(): number {
+    return Math.max(this.dialedAt_ms, this.connection.dialQueueEnd_ms);
+  }
 }
 
 /** `docs/internals.md` describes the states. `next` is the state that follows when the connection closes. */
@@ -265,8 +270,9 @@ export class Dialer {
   #checkDirectAttempt(): void {
     const attempt = this.#state;
     if (attempt.kind !== 'dialing' || this.#isQueuedAtNode || this.isRelayed) return;
-    const age_ms = this.#timers.now() - attempt.dialedAt_ms;
-    if (this.preferredRelay !== '' && age_ms >= this.#directTimeoutMs(attempt) && this.#canTryRelay)
+    const age_ms = this.#timers.now() - attempt.startedAt_ms;
+    const timeout_ms = Math.max(CONNECT_STALLED_MS, this.#directTimeoutMs(attempt));
+    if (this.preferredRelay !== '' && age_ms >= timeout_ms && this.#canTryRelay)
       this.#link.drop(`no response within ${Math.round(age_ms / 100) / 10} s`);
     else this.#scheduleDirectCheck();
   }
@@ -293,7 +299,7 @@ export class Dialer {
     }
     if (attempt.isHedgeDeferred) this.#startHedge();
     const isLost = attempt.connection.isConnecting && !attempt.connection.isAwaitingWelcome;
-    const isStalled = this.#timers.now() >= attempt.dialedAt_ms + CONNECT_STALLED_MS;
+    const isStalled = this.#timers.now() >= attempt.startedAt_ms + CONNECT_STALLED_MS;
     if (isLost && isStalled && attempt.isRestartable && !this.isRelayed) this.#restart(attempt, false);
   }
 
@@ -326,8 +332,10 @@ export class Dialer {
     if (!this.#isQueuedAtNode && hedge?.route.to === '' && hedge.connection.isAwaitingWelcome)
       this.#promoteHedge(attempt, hedge);
     this.#timers.set(this.#hedgeTimer, HEDGE_INTERVAL_MS);
-    // Each attempt that reaches a slow node costs it a loop iteration, and delays the clients behind it in its queue.
     const now_ms = this.#timers.now();
+    // Another attempt would only wait behind one that has not yet left this process.
+    if ([attempt, hedge].some((dialed) => dialed !== undefined && dialed.connection.dialQueueEnd_ms > now_ms)) return;
+    // Each attempt that reaches a slow node costs it a loop iteration, and delays the clients behind it in its queue.
     const age_ms = now_ms - attempt.dialedAt_ms;
     const isPatient = this.#isQueuedAtNode && age_ms < QUEUED_PATIENCE_MS;
     attempt.isHedgeDeferred = isPatient && this.#need === 'none';

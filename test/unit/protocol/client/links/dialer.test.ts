@@ -119,6 +119,25 @@ describe('Dialer', () => {
     expect([dials.at(-1), link.isRelayed, connectingAtFailures]).to.deep.equal(['relay', true, []]);
   });
 
+  it('neither times out, hedges nor relays while its dial waits in this process, but does so afterwards', async () => {
+    [directPath, relays] = ['lost', [RELAY]];
+    const { connect } = env.network;
+    let start = () => {};
+    env.network.connect = (address, handlers) => {
+      env.network.connect = connect;
+      handlers.queued?.(true);
+      start = () => handlers.queued?.(false);
+      return connect(address, handlers);
+    };
+    link.dialer.connect();
+    await env.pass(2 * LIMITS.hello_ms_max);
+    link.dialer.reconnectNow();
+    expect([dials, connectingAtFailures]).to.deep.equal([['direct'], []]);
+    start();
+    await env.until(() => link.isUp);
+    expect(link.isRelayed).to.equal(true);
+  });
+
   it('measures the handshake of a hedged attempt from the start of that attempt', async () => {
     directPath = 'lost';
     link.dialer.connect();
