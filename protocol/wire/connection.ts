@@ -28,6 +28,12 @@ const SLOW_AFTER_PONG_MS = 5000;
 /** How much longer a connection waits for a late welcome, if its owner handles `onWelcomeLate`. */
 const LATE_WELCOME_MS_MAX = 60_000;
 
+/** A post-quantum ClientHello has over 1,500 bytes, so a path that loses large packets already stalls the handshake. */
+export const TLS_STALL_CAUSES =
+  'the TLS handshake stalled on an open connection: the node is busy or paused, or the MTU of the path is wrong';
+/** A node closes a stalled TLS handshake after its own timeout, which can end before that of the dialing side. */
+const TLS_STALL_MS_MIN = LIMITS.hello_ms_max / 2;
+
 export interface CloseReason {
   /** `us`: this side closed. `them`: the other side refused. `network`: the other side is gone or unreachable. */
   readonly by: 'us' | 'them' | 'network';
@@ -99,7 +105,7 @@ export class Connection {
   #timeoutTimer: Timer | null = null;
   #closeReason: CloseReason | null = null;
   #handoffHandlers: SocketHandlers | null = null;
-  #isTcpEstablished = false;
+  #tcpEstablishedAt_ms: number | undefined;
   #dialQueueEnd_ms = Number.NEGATIVE_INFINITY;
   #needsFlush = false;
   #flushCount = 0;
@@ -162,7 +168,7 @@ export class Connection {
         else connection.#startDialTimeout(false);
       },
       established: () => {
-        connection.#isTcpEstablished = true;
+        connection.#tcpEstablishedAt_ms = env.scheduler.now();
       },
     });
     return connection;
@@ -227,7 +233,12 @@ export class Connection {
 
   /** True if the other side's operating system has accepted this outgoing connection, but the node has not responded. */
   get isAwaitingWelcome(): boolean {
-    return this.#state === 'greeting' || (this.#state === 'connecting' && this.#isTcpEstablished);
+    return this.#state === 'greeting' || this.isInTlsHandshake;
+  }
+
+  /** True if this outgoing connection has completed its TCP handshake, but not its TLS handshake. */
+  get isInTlsHandshake(): boolean {
+    return this.#state === 'connecting' && this.#tcpEstablishedAt_ms !== undefined;
   }
 
   /** Why an outgoing connection could not be made. Undefined if it was made, or if a side rejected or closed it. */
@@ -372,7 +383,8 @@ export class Connection {
     this.#timeoutTimer?.cancel();
     this.#timeoutTimer = startDeadline(this.#scheduler, timeout_ms, () => {
       this.#failureCause = isResolving ? 'dns' : 'timeout';
-      const message = `no ${isResolving ? 'DNS answer' : 'welcome'} within ${timeout_ms} ms`;
+      const causes = this.isInTlsHandshake && !isResolving ? `; ${TLS_STALL_CAUSES}` : '';
+      const message = `no ${isResolving ? 'DNS answer' : 'welcome'} within ${timeout_ms} ms${causes}`;
       const error = new ConcordError('UNREACHABLE', message);
       if (this.isAwaitingWelcome && this.#owner.onWelcomeLate !== undefined) {
         this.#timeoutTimer = this.#scheduler.after(LATE_WELCOME_MS_MAX, () => this.destroy(error));
@@ -397,10 +409,12 @@ export class Connection {
           return;
         }
         if (this.#state === 'connecting' && error !== null) this.#failureCause = classifySocketError(error);
+        const handshake_ms = this.isInTlsHandshake ? this.#scheduler.now() - (this.#tcpEstablishedAt_ms ?? 0) : 0;
+        const hasStalled = handshake_ms >= TLS_STALL_MS_MIN && this.#failureCause !== 'certificate';
         this.#state = 'closed';
         this.#timeoutTimer?.cancel();
         this.#progressPongTimer?.cancel();
-        const message = error?.message ?? 'closed by the other side';
+        const message = `${error?.message ?? 'closed by the other side'}${hasStalled ? `; ${TLS_STALL_CAUSES}` : ''}`;
         const certificate = error && findCertificateProblem(error);
         const reason = { by: 'network', error: null, message, ...(certificate && { certificate }) } as const;
         const isPortClosed = (error as NodeJS.ErrnoException | undefined)?.code === 'ECONNREFUSED';

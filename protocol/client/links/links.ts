@@ -7,7 +7,7 @@ import { CallbackTimer, type TimerHeap, UNSET_SLOT } from '../../platform/timer-
 import { describeQuorumLoss, type QuorumLoss } from '../../schema/quorum.js';
 import { allGroupNames, COORDINATION_GROUP } from '../../schema/routing.js';
 import { withClaim } from '../../wire/client-claims.js';
-import type { CloseReason } from '../../wire/connection.js';
+import { type CloseReason, TLS_STALL_CAUSES } from '../../wire/connection.js';
 import { isForeignSecret, isNodeFull } from '../../wire/failure-cause.js';
 import {
   FEATURE_AVOIDED,
@@ -359,7 +359,11 @@ export class LinkPool implements LinkOwner {
     const rankOf = (reason: CloseReason) =>
       reason.by === 'them' ? 2 + Number(isNodeFull(reason)) : Number(isForeignSecret(reason) || isNodeUnusable(reason));
     const [first, ...others] = failures.sort((a, b) => rankOf(b) - rankOf(a));
-    if (first === undefined) return { text: '', details: {} };
+    if (first === undefined) {
+      // A call's timeout can end before that of the handshake.
+      const stalled = this.#links.find(({ dialer }) => dialer.connection?.isInTlsHandshake);
+      return { text: stalled === undefined ? '' : `: ${stalled.dialRoute.address} (${TLS_STALL_CAUSES})`, details: {} };
+    }
     const { address, error, message, certificate } = first;
     const suffix = others.length === 0 ? '' : `, and ${others.length} more`;
     const details = { reason: error?.code ?? 'UNREACHABLE', ...(certificate && { certificate }) };

@@ -3,6 +3,7 @@ import { expect } from 'chai';
 import { Link } from '../../../../../protocol/client/links/link.js';
 import { Queries } from '../../../../../protocol/client/session/calls/query.js';
 import { LIMITS } from '../../../../../protocol/limits.js';
+import { DeferredSocket } from '../../../../../protocol/platform/deferred-socket.js';
 import type { ClientIdentity, SocketHandlers } from '../../../../../protocol/platform/env.js';
 import { FakeCluster } from '../../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../../support/client/fake-env.js';
@@ -155,6 +156,42 @@ describe('Dialer', () => {
     node.resume();
     await env.until(() => link.isUp);
     expect(dials).to.have.length(1);
+  });
+
+  for (const [isTls, title] of [
+    [true, 'names the MTU if a TLS handshake stalls on an open connection'],
+    [false, 'does not name the MTU if the TCP connect gets no response'],
+  ] as const)
+    it(title, async () => {
+      env.network.connect = (address, handlers) => {
+        if (isTls) env.scheduler.defer(() => handlers.established?.());
+        return new DeferredSocket(address, () => env.scheduler.defer(() => handlers.close(null)));
+      };
+      const { links } = new Queries(env, { cluster: '', clientId: 'client' });
+      links.start([node.address]);
+      // A call's timeout can end before the handshake's.
+      for (const wait_ms of [1000, LIMITS.hello_ms_max]) {
+        await env.pass(wait_ms);
+        expect(links.unreachableReason.text.includes('MTU')).to.equal(isTls);
+      }
+    });
+
+  it('names the MTU if the node closes a stalled TLS handshake, but not if it closes one at once', async () => {
+    const namesMtu = [];
+    for (const wait_ms of [0, LIMITS.hello_ms_max - 100]) {
+      env.network.connect = (address, handlers) => {
+        env.scheduler.defer(() => handlers.established?.());
+        env.scheduler.after(wait_ms + 1, () =>
+          handlers.close(Object.assign(new Error('reset'), { code: 'ECONNRESET' })),
+        );
+        return new DeferredSocket(address, () => {});
+      };
+      const { links } = new Queries(env, { cluster: '', clientId: 'client' });
+      links.start([node.address]);
+      await env.until(() => links.unreachableReason.text.includes('reset'));
+      namesMtu.push(links.unreachableReason.text.includes('MTU'));
+    }
+    expect(namesMtu).to.deep.equal([false, true]);
   });
 
   it('restarts an attempt for a new address, but keeps an established connection', async () => {
