@@ -23,12 +23,15 @@ import {
   checkBootstrap,
   checkOrigin,
   explainLostData,
+  isFromSetup,
   isRestoreOnUsedDirectory,
   recordOrigin,
   recordRestore,
+  usesClusterRecord,
   wouldBootstrap,
 } from './process/startup/bootstrap-guard.js';
 import { CertificateReloader, describeLockout, readCertificates } from './process/startup/certificate-reloader.js';
+import { createClusterRecorder } from './process/startup/cluster-record.js';
 import { MemberAddressWriter } from './process/startup/member-addresses.js';
 import { NodeRunner, type NodeRunnerHandlers } from './process/startup/node-runner.js';
 import { createRealEnvironment } from './process/startup/real-environment.js';
@@ -216,6 +219,16 @@ async function main(args: readonly string[]): Promise<void> {
       config.cert,
       () => node?.node?.state().members.map(({ address }) => address) ?? [],
     );
+    const onRecordError = ({ message }: Error) => {
+      // The service from `setup` has no home directory, and its settings already forbid a second bootstrap.
+      if (isFromSetup(resolved.origins.data)) return;
+      log.event('cluster record not stored', { error: message });
+      printError(
+        `concord-node ${config.id}: cannot record that ${config.data} belongs to a cluster of several nodes (${message}). ` +
+          'Without its data, a first node would start a second cluster unless `bootstrap` is false. ' +
+          'Set XDG_STATE_HOME to a writable directory on another disk',
+      );
+    };
     let isNameProved = false;
     const handlers: NodeRunnerHandlers = {
       event: (event, fields) => {
@@ -232,6 +245,7 @@ async function main(args: readonly string[]): Promise<void> {
             incarnation: String(fields['incarnation']),
           };
       },
+      onIdentity: usesClusterRecord(config) ? createClusterRecorder(config.data, onRecordError) : undefined,
       onListening: (address) => supervisor?.send({ ready: address, pid: process.pid }),
       onListenError: (listenError) => fail(portError(config.listen, listenError)),
       fatal: fail,

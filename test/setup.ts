@@ -1,4 +1,5 @@
 /** Global mocha setup: isolates the environment, enables source maps, and makes an unhandled rejection fail a test. */
+import { rmSync } from 'node:fs';
 import { config } from 'chai';
 import * as fc from 'fast-check';
 import { isolateEnvironment } from './support/isolated-environment.js';
@@ -22,6 +23,8 @@ fc.configureGlobal({ seed: Number(process.env['PROPERTY_SEED'] ?? 1) });
 
 process.setSourceMapsEnabled(true);
 isolateEnvironment(process.env);
+const { XDG_STATE_HOME: stateHome = '' } = process.env;
+process.on('exit', () => rmSync(stateHome, { recursive: true, force: true }));
 process.umask(0o022);
 
 function throwCollectedError(): void {

@@ -11,6 +11,7 @@ export type NodeEvent =
   | 'certificate name not stored'
   | 'certificate not taken'
   | 'certificate renewed'
+  | 'cluster record not stored'
   | 'compacted'
   | 'compaction failed'
   | 'connection limit reached'

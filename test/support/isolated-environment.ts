@@ -24,6 +24,8 @@ export function isolateEnvironment(env: NodeJS.ProcessEnv): void {
     TMPDIR: tempRoot,
     XDG_CONFIG_HOME: userDirectory,
     XDG_DATA_HOME: userDirectory,
+    // Nodes that a test starts by hand create this directory.
+    XDG_STATE_HOME: `${userDirectory}-state`,
     TERM: 'xterm-256color',
     LANG: 'C.UTF-8',
     TZ: 'UTC',

@@ -33,6 +33,7 @@ const WARNING_EVENTS: ReadonlySet<NodeEvent> = new Set([
   'certificate locks users out',
   'certificate name not stored',
   'certificate not taken',
+  'cluster record not stored',
   'connection limit reached',
   'damaged',
   'deliveries stopped',

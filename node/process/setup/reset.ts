@@ -13,6 +13,7 @@ import { readCredentials } from '../../../protocol/tls/certificate-files.js';
 import { TlsNetwork } from '../../../protocol/tls/network.js';
 import type { Identity } from '../../storage/identity.js';
 import { type NodeConfig, readConfig, readHostEnvironment } from '../config/config.js';
+import { defaultStateHome, removeClusterRecord } from '../startup/cluster-record.js';
 import { usageError } from '../startup/load-identity.js';
 import { isConfigWrittenBySetup, isMachineSetUp } from './config-files.js';
 import { checkNodeStopped, isNodeDirectory, readStoredIdentity } from './data-directory.js';
@@ -62,7 +63,13 @@ export async function resetMachine(args: readonly string[]): Promise<void> {
   }
   if (loss !== '') process.stderr.write(`warning: ${loss}\n`);
   await undoSetup({ directories: data === DEFAULT_DATA ? [data] : [], createsUser: false, ...record, data });
-  if (config !== null) removeOperatorSecret(invokingUser(), config);
+  if (configuredData !== null) removeClusterRecord(configuredData);
+  if (config !== null) {
+    const user = invokingUser();
+    removeOperatorSecret(user, config);
+    // That user can have started the node by hand before `setup` resumed it.
+    removeClusterRecord(config.data, defaultStateHome(user.home));
+  }
   process.stdout.write(`✓ ${config?.id ?? 'the unfinished setup'} was deleted from this machine\n`);
   if (keptNotice !== '') process.stdout.write(`  ${keptNotice}If it holds a node's files, delete them yourself\n`);
 }

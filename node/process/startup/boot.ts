@@ -36,6 +36,8 @@ export interface BootHandlers extends Pick<NodeHandlers, 'event'> {
    * quarantined data. Booting again then repairs the node, provided it has peers to resync from.
    */
   fatal(error: Error, damaged: DataCorruption | null): void;
+  /** Called with the identity at the start, and with each new identity before it is persisted. */
+  readonly onIdentity?: ((identity: Identity) => void) | undefined;
 }
 
 /** Opens the data directory and constructs the node without starting it. Fails if the directory is unusable. */
@@ -92,7 +94,11 @@ function openNode(
     if (openError !== null || opened === null) return done(openError, null);
     const { identity } = opened;
     openAttempt = opened.openAttempt;
-    const saveIdentity: NodeHandlers['saveIdentity'] = (newest, onDurable) => identityWriter.persist(newest, onDurable);
+    handlers.onIdentity?.(identity);
+    const saveIdentity: NodeHandlers['saveIdentity'] = (newest, onDurable) => {
+      handlers.onIdentity?.(newest);
+      identityWriter.persist(newest, onDurable);
+    };
     const onStateLoaded = () =>
       opened.openAttempt.finish((error) => {
         openAttempt = null;

@@ -17,12 +17,14 @@ import {
 import { join } from 'node:path';
 import { END_RECORD_BYTES, HEADER_READ_BYTES, readClusterName } from '../../../protocol/backup/backup-format.js';
 import { ConcordError } from '../../../protocol/errors.js';
+import { shellQuotePath } from '../../../protocol/util/shell-quote.js';
 import { realFileSystem } from '../../environment/real-file-system.js';
 import { StorageError } from '../../storage/errors.js';
 import { type Identity, identityPath, readIdentity } from '../../storage/identity.js';
 import { FINGERPRINT_FILE, ORIGIN_FILE } from '../../storage/node-files.js';
 import type { NodeConfig, ResolvedConfig } from '../config/config.js';
 import { MissingDataError } from '../config/exit-codes.js';
+import { findClusterRecord } from './cluster-record.js';
 import { fromCallback } from './join.js';
 
 /** The header of a settings file from `concord-node setup`. Release 0.2.0 wrote it without `bootstrap: false`. */
@@ -37,7 +39,6 @@ export function wouldBootstrap({ id, data, peers, from }: NodeConfig): boolean {
 /** @throws ConcordError BAD_CONFIG if the node would bootstrap a cluster that was bootstrapped before */
 export function checkBootstrap({ config, origins }: Pick<ResolvedConfig, 'config' | 'origins'>): void {
   if (existsSync(identityPath(config.data))) return;
-  const isFromSetup = (origin: string) => readIfPossible(origin).startsWith(SETUP_HEADER);
   if (isFromSetup(origins.data) && !existsSync(config.data))
     throw lostDataError(config, 'that directory, which `concord-node setup` created, is missing');
   if (!wouldBootstrap(config)) return;
@@ -48,6 +49,23 @@ export function checkBootstrap({ config, origins }: Pick<ResolvedConfig, 'config
     const advice = `To restore the backup as a new cluster, delete ${restoreLogPath(config.from)}.`;
     throw lostDataError(config, `it was started there with ${config.from} before`, advice);
   }
+  // A restore deliberately replaces a cluster, and has its own record.
+  const isAlone = config.from === '' && config.peers.size === 1;
+  const record = isAlone && usesClusterRecord(config) ? findClusterRecord(config.data) : null;
+  if (record !== null) {
+    const advice = `To start afresh with a new, empty cluster, run this command and start the node again:\n  rm ${shellQuotePath(record)}`;
+    throw lostDataError(config, 'that path has belonged to a cluster of several nodes', advice);
+  }
+}
+
+/** False in a local, temporary or test cluster, whose supervisor keeps track of the nodes' data itself. */
+export function usesClusterRecord({ supervisor_fd }: NodeConfig): boolean {
+  return supervisor_fd === null;
+}
+
+/** True if a setting's origin is a file that `concord-node setup` wrote. */
+export function isFromSetup(origin: string): boolean {
+  return readIfPossible(origin).startsWith(SETUP_HEADER);
 }
 
 /** Creates the error for a node that has lost its data. `evidence` states why the node cannot be new. */

@@ -3,14 +3,13 @@ import type { DataCorruption } from '../../../protocol/schema/node-state.js';
 import type { Environment } from '../../environment/environment.js';
 import { ShardCountConflict } from '../../network/bootstrap.js';
 import { CheckpointOverQuota } from '../../storage/disk-quota.js';
-import type { NodeHandlers } from '../config/node-options.js';
 import type { Node } from '../server/node.js';
 import { type BootHandlers, type BootOptions, bootNode, isCorruptOrRolledBack } from './boot.js';
 
 /** Maximum number of boots of a node in one process. If more are needed, repairs are not helping. */
 const BOOTS_PER_PROCESS_MAX = 4;
 
-export interface NodeRunnerHandlers extends Pick<NodeHandlers, 'event'> {
+export interface NodeRunnerHandlers extends Pick<BootHandlers, 'event' | 'onIdentity'> {
   onListening(address: string): void;
   onListenError(error: Error): void;
   /** The node cannot continue, and a restart would not repair it. */
@@ -50,6 +49,7 @@ export class NodeRunner {
     this.#bootCount++;
     const handlers: BootHandlers = {
       event: this.#handlers.event,
+      onIdentity: this.#handlers.onIdentity,
       fatal: (error, damage) => this.#onFatal(error, damage === null ? [] : [damage]),
     };
     bootNode(this.#env, { ...this.#options, damaged }, handlers, (error, node) => {

@@ -1,9 +1,11 @@
 /** Tests nodes that lose their data and are restarted with unchanged settings, as a process manager would do. */
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { execSync } from 'node:child_process';
+import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { lostDataError } from '../../../node/process/startup/bootstrap-guard.js';
+import { findClusterRecord, removeClusterRecord } from '../../../node/process/startup/cluster-record.js';
 import { join as joinCluster } from '../../../node/process/startup/join.js';
 import { createRealEnvironment } from '../../../node/process/startup/real-environment.js';
 import { listMembers } from '../../../protocol/client/admin/listings.js';
@@ -11,6 +13,7 @@ import { connect } from '../../../protocol/client/index.js';
 import { findFreeAddresses } from '../../../tui/supervisor/ports.js';
 import { ChildProgram } from '../../support/processes/program.js';
 import { CLI_PROGRAM, NODE_PROGRAM } from '../../support/processes/programs.js';
+import { until } from '../../support/until.js';
 
 describe('a node that has lost its data', () => {
   const programByNode = new Map<string, ChildProgram>();
@@ -48,6 +51,12 @@ describe('a node that has lost its data', () => {
     rmSync(join(directory, id), { recursive: true });
   }
 
+  /** Also deletes the node's record, as if its whole machine was replaced. */
+  async function wipeMachine(id: string): Promise<void> {
+    await wipeNode(id);
+    removeClusterRecord(join(directory, id));
+  }
+
   /** Returns the current members once the node at `address` serves requests. */
   async function membersAt(address: string): Promise<string[]> {
     await using cluster = await connect({ nodes: [address], timeout_ms: 30_000 });
@@ -74,13 +83,47 @@ describe('a node that has lost its data', () => {
         .and.contain(procedure.join('\n'));
     });
 
-  it('stops permanently if it has bootstrapped alone and a member of its original cluster connects', async () => {
+  /** Starts n1 alone, and lets n2 join it. Returns a function that starts n1 with the same flags. */
+  async function growCluster(): Promise<() => ChildProgram> {
     const [first = '', second = ''] = await findFreeAddresses(2);
     const startFirst = () => startNode('n1', first, '--peers', `n1=${first}`);
     startFirst();
     startNode('n2', second, '--join', first);
     expect(await membersAt(second)).to.deep.equal(['n1', 'n2']);
+    return startFirst;
+  }
+
+  it('does not bootstrap alone while the other members are down, until the printed command has run', async () => {
+    const startFirst = await growCluster();
+    await killNode('n2');
     await wipeNode('n1');
+    const refused = startFirst();
+    await expectStartFailure(refused, 'has belonged to a cluster of several nodes');
+    expect(existsSync(join(directory, 'n1'))).to.equal(false);
+    execSync(refused.stderr.trim().split('\n').at(-1) ?? '');
+    startFirst();
+    await until('n1 has data', () => existsSync(join(directory, 'n1', 'identity.json')));
+  });
+
+  it('is recorded at its next start if its cluster grew without a record, as under an older release', async () => {
+    const startFirst = await growCluster();
+    await Promise.all(['n1', 'n2'].map(killNode));
+    removeClusterRecord(join(directory, 'n1'));
+    startFirst();
+    await until('n1 has a record', () => findClusterRecord(join(directory, 'n1')) !== null);
+  });
+
+  it('warns and serves if it cannot write its record', async () => {
+    const { XDG_STATE_HOME } = process.env;
+    writeFileSync(join(directory, 'file'), '');
+    process.env['XDG_STATE_HOME'] = join(directory, 'file');
+    await growCluster().finally(() => Object.assign(process.env, { XDG_STATE_HOME }));
+    await until('n1 warns', () => programByNode.get('n1')?.stderr.includes('cannot record that') === true);
+  });
+
+  it('stops permanently if it has bootstrapped alone and a member of its original cluster connects', async () => {
+    const startFirst = await growCluster();
+    await wipeMachine('n1');
     await expectStartFailure(startFirst(), 'bootstrapped a second cluster');
     await killNode('n2');
     await expectStartFailure(startFirst(), 'bootstrapped a second cluster');
@@ -98,7 +141,7 @@ describe('a node that has lost its data', () => {
       listen: second,
       join: [first],
     });
-    await wipeNode('n1');
+    await wipeMachine('n1');
     startNode('n2', second, '--join', first);
     await expectStartFailure(startFirst(), 'bootstrapped a second cluster');
   });

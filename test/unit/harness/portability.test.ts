@@ -93,11 +93,12 @@ describe("the tests' environment", () => {
   it("has none of the user's settings, but keeps the variables of npm and of the tests", () => {
     const kept = { PATH: '/bin', HOME: '/home/ann', npm_config_registry: 'mirror', PROPERTY_SEED: '2' };
     const removed = { CONCORD_SECRET: 's', FORCE_COLOR: '1', CI: '1', LC_ALL: 'C', NODE_OPTIONS: '--no-warnings' };
-    const env = { ...kept, ...removed, TERM: 'dumb', TZ: 'Asia/Kolkata', XDG_CONFIG_HOME: tmpdir() };
+    const directories = { XDG_CONFIG_HOME: tmpdir(), XDG_STATE_HOME: tmpdir() };
+    const env = { ...kept, ...removed, ...directories, TERM: 'dumb', TZ: 'Asia/Kolkata' };
     isolateEnvironment(env);
     expect(env).to.include({ ...kept, TERM: 'xterm-256color', TZ: 'UTC' });
     expect(env).not.to.have.any.keys(Object.keys(removed));
-    expect(existsSync(env.XDG_CONFIG_HOME)).to.equal(false);
+    expect([env.XDG_CONFIG_HOME, env.XDG_STATE_HOME].filter(existsSync)).to.deep.equal([]);
   });
 });
 

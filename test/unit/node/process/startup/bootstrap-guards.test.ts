@@ -13,6 +13,7 @@ import {
   recordOrigin,
   recordRestore,
 } from '../../../../../node/process/startup/bootstrap-guard.js';
+import { createClusterRecorder, findClusterRecord } from '../../../../../node/process/startup/cluster-record.js';
 import { fromCallback } from '../../../../../node/process/startup/join.js';
 import { chooseRejoinId } from '../../../../../node/process/startup/rejoin.js';
 import { isFromFormerCluster } from '../../../../../node/process/startup/second-cluster.js';
@@ -54,6 +55,34 @@ describe('a node with an empty data directory', () => {
     for (const startSetting of [PEERS_SETTING, 'from: /monday.backup\n'])
       expect(() => checkBootstrap(loadSettings(`bootstrap: false\n${startSetting}`))).to.throw(/`bootstrap` is false/);
     checkBootstrap(loadSettings('bootstrap: false\njoin: [127.0.0.1:7102]\n'));
+  });
+
+  function recordMembers(members: Record<string, string>, bootstrapped = true): string | null {
+    const data = join(directory, 'data');
+    createClusterRecorder(data, (error) => expect.fail(error.message))({
+      ...newIdentity('concord', 'n1', 'a'),
+      bootstrapped,
+      members,
+    });
+    return findClusterRecord(data);
+  }
+
+  it('has no record if its cluster had one node, or was never bootstrapped', () => {
+    expect([recordMembers({}), recordMembers({ n2: 'b' }, false)]).to.deep.equal([null, null]);
+  });
+
+  it('does not bootstrap alone if its data path has belonged to a cluster of several nodes', () => {
+    const record = recordMembers({ n2: 'b' });
+    expect(() => checkBootstrap(loadSettings(PEERS_SETTING))).to.throw(`rm ${record}`);
+  });
+
+  it('ignores that record if it joins, restores, has other initial members or has a supervisor', () => {
+    recordMembers({ n2: 'b' });
+    const severalPeers = 'peers: { n1: 127.0.0.1:7101, n2: 127.0.0.1:7102 }\n';
+    for (const settings of ['join: [127.0.0.1:7102]\n', `${PEERS_SETTING}from: /monday.backup\n`, severalPeers])
+      checkBootstrap(loadSettings(settings));
+    const resolved = loadSettings(PEERS_SETTING);
+    checkBootstrap({ ...resolved, config: { ...resolved.config, supervisor_fd: 3 } });
   });
 
   it('does not restore a backup twice into the same directory', () => {
