@@ -16,6 +16,8 @@ import { LARGE_FILES } from './file-contents.js';
 
 /** Ann's home directory, in which all commands run. It is in a directory that each machine has for itself. */
 export const HOME = '/var/lib/ann';
+/** The records of the nodes that the simulated service manager runs as root. */
+const RECORDS = '/root/.local/state/concord/data-paths/*';
 export const DATA_DIRECTORY = '/var/lib/concord';
 const STORED_DATA_SCRIPT = join(DIST_DIRECTORY, 'test/machines/runbooks/stored-data.js');
 const SETUP_CERTIFICATES = ['cert', 'key', 'ca'].map((name) => `/etc/concord/certificates/${name}.pem`);
@@ -136,7 +138,7 @@ export class Operator {
   }
 
   async checkIsReset(machine: SimulatedMachine): Promise<void> {
-    const { output } = await this.#execute(machine, `find /etc/concord ${DATA_DIRECTORY} 2>/dev/null`);
+    const { output } = await this.#execute(machine, `find /etc/concord ${DATA_DIRECTORY} ${RECORDS} 2>/dev/null`);
     verify(output === '', `${machine.name} has no files of a node ${output.replaceAll('\n', ' ')}`);
   }
 
