@@ -8,8 +8,6 @@ export interface HealthProblem {
   /** Why nodes cannot connect, as they report it. Only `doctor` shows it. */
   readonly linkFailureCause?: string;
   readonly remedy: Text;
-  /** Set if the problem makes part of the cluster unavailable. */
-  readonly isOutage?: true;
 }
 
 export type ReportedReplicas = readonly { readonly id: string; readonly state: GroupState }[];
@@ -43,7 +41,6 @@ function stoppedReplicaProblems(group: string, replicas: ReportedReplicas): Heal
       return {
         description,
         remedy: `keep the data directories, ${BUG_REPORT_ADVICE}, and run a release that fixes it`,
-        isOutage: true,
       };
     // Advise starting absent replicas first. If one has applied the entry, a rebuild loses nothing, unlike `skip`.
     const absent = formatList(
@@ -53,11 +50,10 @@ function stoppedReplicaProblems(group: string, replicas: ReportedReplicas): Heal
       return {
         description: `${description}; start ${absent} first`,
         remedy: advice`start ${absent}, and run ${suggest('health')} again`,
-        isOutage: true,
       };
     const skip = suggest(`skip ${group} ${stop.index}`);
     const remedy = advice`run ${skip}, and ${BUG_REPORT_ADVICE}`;
-    return { description: advice`${description}; ${skip} resumes it`, remedy, isOutage: true };
+    return { description: advice`${description}; ${skip} resumes it`, remedy };
   });
 }
 

@@ -25,10 +25,6 @@ export function summarizeLimit({ metric, node, queue, group, held, limit }: Limi
   return `${owner} is at ${Math.floor((100 * held) / limit)}% of its limit`;
 }
 
-export function limitProblems(reports: Reports): HealthProblem[] {
-  return collectLimitWarnings(reports).map(describeLimit);
-}
-
 export function collectConnectionWarnings(reports: Reports): LimitWarning[] {
   return reports.flatMap((state) => state?.connection_warnings ?? []).sort((a, b) => urgencyOf(b) - urgencyOf(a));
 }
@@ -42,7 +38,7 @@ function urgencyOf({ metric, held, limit }: LimitWarning): number {
   return metric === EARLY_DROP_METRIC ? 0 : held / limit;
 }
 
-function describeLimit(warning: LimitWarning): HealthProblem {
+export function describeLimit(warning: LimitWarning): HealthProblem {
   const { metric, subject, held, limit, queue } = warning;
   const format = metric.endsWith('bytes') ? formatSize : formatCount;
   const remedy = markRemedy(escapeHidden(warning.remedy), queue && formatName(queue));

@@ -5,13 +5,11 @@
 
 import { isLeaving, isUp } from '../../protocol/schema/cluster-reports.js';
 import type { LinkFailure } from '../../protocol/schema/node-state.js';
-import { isCuttingFault } from '../../protocol/schema/quorum.js';
 import { advice, suggest, type Text } from '../syntax/advice.js';
 import { formatList, formatNames } from '../syntax/names.js';
-import { type ClusterStatus, disconnectedPeers, type MemberStatus, modelOf } from './cluster-status.js';
+import { type ClusterStatus, type MemberStatus, modelOf } from './cluster-status.js';
 import type { HealthProblem } from './integrity-problems.js';
 import { describeLimitedShards, describeNetwork, listSides } from './partition-text.js';
-import { groupRows } from './status-rows.js';
 
 type LinkFailureCause = LinkFailure['cause'];
 
@@ -72,9 +70,8 @@ function absentMemberAdvice(
 }
 
 /** Describes the cut links, and the Raft groups that each side of a partition serves. */
-export function partitionProblems(status: ClusterStatus): HealthProblem[] {
+export function partitionProblem(status: ClusterStatus): HealthProblem {
   const model = modelOf(status);
-  if (!model.network.hasCuts) return [];
   const sides = listSides(model);
   const served = sides
     .filter(({ groups }) => groups.length > 0)
@@ -82,27 +79,16 @@ export function partitionProblems(status: ClusterStatus): HealthProblem[] {
   const description = [describeNetwork(model.network), ...served, describeLimitedShards(sides)]
     .filter((text) => text !== '')
     .join('; ');
-  return [{ description, remedy: advice`restore the links that ${suggest('nodes')} lists as missing` }];
+  return { description, remedy: advice`restore the links that ${suggest('nodes')} lists as missing` };
 }
 
-export function linkProblems(status: ClusterStatus, { id, state }: MemberStatus): HealthProblem[] {
-  const absent = state === null ? [] : disconnectedPeers(id, state);
-  // An injected cut has its own problem and remedy.
-  const isInjected = (other: MemberStatus) => hasCuttingFault(state, other.id) || hasCuttingFault(other.state, id);
-  return status.members
-    .filter((other) => isUp(other) && absent.includes(other.id) && !isInjected(other))
-    .map((other) => {
-      const report = failureReportsFor(status, other.id).find(({ reporter }) => reporter === id);
-      return {
-        description: `${id} has no connection to ${other.id}${causeNote(report)}`,
-        remedy: linkAdvice(other.id, report),
-        ...(report && { linkFailureCause: describeLinkFailures([report]) }),
-      };
-    });
-}
-
-function hasCuttingFault(state: MemberStatus['state'], peer: string): boolean {
-  return state?.faults?.some((fault) => fault.peer === peer && isCuttingFault(fault)) === true;
+export function linkProblem(status: ClusterStatus, id: string, peer: string): HealthProblem {
+  const report = failureReportsFor(status, peer).find(({ reporter }) => reporter === id);
+  return {
+    description: `${id} has no connection to ${peer}${causeNote(report)}`,
+    remedy: linkAdvice(peer, report),
+    ...(report && { linkFailureCause: describeLinkFailures([report]) }),
+  };
 }
 
 function linkAdvice(id: string, report: LinkFailure | undefined): Text {
@@ -154,24 +140,6 @@ function describeLinkFailures(reports: readonly LinkFailureReport[]): string {
       return `${nodes} cannot connect to ${address} (${cause === 'dns' || cause === 'mtu' ? cause.toUpperCase() : cause.replace('_', ' ')}: ${message})`;
     })
     .join('; ');
-}
-
-/** Returns the Raft groups that no node reported, but that can be on running members which this client cannot reach. */
-export function uncheckedGroups(status: ClusterStatus): string[] {
-  if (!status.members.some(({ isUpViaPeers }) => isUpViaPeers)) return [];
-  return groupRows(status, status.groups).flatMap(({ group, replicas }) => (replicas.length === 0 ? [group] : []));
-}
-
-export function uncheckedGroupProblems(status: ClusterStatus): HealthProblem[] {
-  const groups = uncheckedGroups(status);
-  if (groups.length === 0) return [];
-  const unreachable = formatList(status.members.filter(({ isUpViaPeers }) => isUpViaPeers).map(({ id }) => id));
-  return [
-    {
-      description: `${formatNames(groups)}: availability is unknown, because no reachable node has a replica`,
-      remedy: `check again when this client can reach ${unreachable}`,
-    },
-  ];
 }
 
 /** Describes a member that exchanges heartbeats with its peers, but did not respond to this client. */

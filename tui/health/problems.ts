@@ -1,28 +1,37 @@
-/** Derives the problems that `health` and `status` report from the cluster status. */
+/** Words the conditions of a cluster as the problems that `health` and `status` report. */
 
-import { diskFailureOf, isUp, replicasOf } from '../../protocol/schema/cluster-reports.js';
-import { computeQuorumMargins } from '../../protocol/schema/failure-tolerance.js';
+import { isUp, replicasOf } from '../../protocol/schema/cluster-reports.js';
 import { describeExpiring } from '../../protocol/tls/chain.js';
 import { formatAge, formatDuration } from '../format/format.js';
-import { advice, DEFAULT_PLACE, suggest, type Text } from '../syntax/advice.js';
-import { formatNames } from '../syntax/names.js';
+import { advice, type CommandPlace, DEFAULT_PLACE, suggest } from '../syntax/advice.js';
+import { formatList, formatNames } from '../syntax/names.js';
 import { type ClusterStatus, type MemberStatus, modelOf } from './cluster-status.js';
+import { type Condition, type ConditionKind, filterConditions } from './conditions.js';
 import { describeFaults, describeRepair } from './fault-text.js';
-import { fileProblems } from './file-copies.js';
+import { describeFiles, describeLack, describeLostFiles, lackRemedy } from './file-copies.js';
+import { findConditions } from './find-conditions.js';
 import { type HealthProblem, integrityProblems } from './integrity-problems.js';
-import { limitProblems } from './limit-problems.js';
+import { describeLimit } from './limit-problems.js';
 import {
   absentMemberProblem,
-  linkProblems,
-  partitionProblems,
+  linkProblem,
+  partitionProblem,
   quorumAdvice,
-  uncheckedGroupProblems,
-  uncheckedGroups,
   uncheckedMemberProblem,
 } from './link-problems.js';
-import { describeRisk, type FragileGroup } from './risk.js';
+import { describeRisk } from './risk.js';
 import { snapshotProblems } from './snapshot-problems.js';
-import { groupRows } from './status-rows.js';
+
+export interface ProblemContext {
+  readonly status: ClusterStatus;
+  /** All conditions of `status`. */
+  readonly conditions: readonly Condition[];
+  readonly place: CommandPlace;
+}
+
+export function createProblemContext(status: ClusterStatus, place: CommandPlace): ProblemContext {
+  return { status, conditions: findConditions(status, modelOf(status)), place };
+}
 
 export function describeProblems(status: ClusterStatus, place = DEFAULT_PLACE): string[] {
   return findProblems(status, place).map(({ description }) => description);
@@ -30,28 +39,158 @@ export function describeProblems(status: ClusterStatus, place = DEFAULT_PLACE): 
 
 /** Returns all problems with their remedies: a partition, node problems, and then the more serious Raft group problems. */
 export function findProblems(status: ClusterStatus, place = DEFAULT_PLACE) {
-  const groupIssues = awaitsBootstrap(status) ? [BOOTSTRAP_PROBLEM] : groupProblems(status);
-  const unchecked = uncheckedGroupProblems(status);
-  const hasQuorum = unchecked.length === 0 && !groupIssues.some(({ isOutage }) => isOutage);
-  const lackingSpace = status.members.filter(lacksSpace).map(({ id }) => id);
-  return [
-    ...partitionProblems(status),
-    ...status.members.flatMap((member) =>
-      isUp(member) ? nodeProblems(status, member) : absentMemberProblem(status, member, hasQuorum),
-    ),
-    ...status.groups.flatMap((group) => snapshotProblems(group, replicasOf(status, group), lackingSpace)),
-    ...clockProblems(status),
-    ...certificateProblems(status),
-    ...limitProblems(status.members.map(({ state }) => state)),
-    ...status.groups.flatMap((group) => integrityProblems(group, replicasOf(status, group))),
-    ...fileProblems(status, computeQuorumMargins(status).placement),
-    ...unchecked,
-    ...groupIssues,
-  ].map((problem) => ({
+  const context = createProblemContext(status, place);
+  return context.conditions.flatMap((condition) => renderProblems(condition, context));
+}
+
+export function renderProblems<K extends ConditionKind>(condition: Condition<K>, context: ProblemContext) {
+  const problems: HealthProblem[] = [RENDERERS[condition.kind]?.(condition, context) ?? []].flat();
+  return problems.map((problem) => ({
     ...problem,
-    description: place.render(problem.description),
-    remedy: place.render(problem.remedy),
+    description: context.place.render(problem.description),
+    remedy: context.place.render(problem.remedy),
+    isOutage: condition.severity === 'outage',
   }));
+}
+
+type Renderer<K extends ConditionKind> = (
+  condition: Condition<K>,
+  context: ProblemContext,
+) => HealthProblem | HealthProblem[];
+
+const DISK_SPACE_REMEDY = advice`purge completed jobs, dead letters or other messages, delete keys or files and run ${suggest('compact')}, or add disk space, but do not delete anything inside the data directory`;
+
+/** A condition whose entry is null is no problem. */
+const RENDERERS: { readonly [K in ConditionKind]: Renderer<K> | null } = {
+  partition: (_, { status }) => partitionProblem(status),
+  absent: ({ node }, { status, conditions }) =>
+    absentMemberProblem(status, memberOf(status, node), hasQuorum(conditions)),
+  unchecked: ({ node }, { status }) => uncheckedMemberProblem(memberOf(status, node)),
+  'no-link': ({ node, peer }, { status }) => linkProblem(status, node, peer),
+  repair: ({ node, repair }) => ({
+    description: describeRepair(node, repair),
+    remedy: `${node} resyncs automatically while the other nodes are up: restore contact with any that are missing, and check the disk of ${node}`,
+  }),
+  detached: ({ node, groups }) => ({
+    description: `${node} has no contact with the leader of ${formatNames(groups)}`,
+    remedy: `check that the other nodes can reach ${node}`,
+  }),
+  'disk-stalled': ({ node, stall }) => ({
+    description: `the disk of ${node} is stalled: a write to ${stall.file} has not finished for ${formatAge(stall.since_ms)}`,
+    remedy: `check the disk of ${node} and the kernel log of its machine, and stop no other node: ${node} resumes automatically when the write finishes`,
+  }),
+  'disk-full': ({ node }) => ({ description: `the disk of ${node} is full`, remedy: DISK_SPACE_REMEDY }),
+  'disk-low': ({ node, refused }) =>
+    refused?.includes('jobs') === false
+      ? {
+          description: `the disk of ${node} is nearly full, so the node refuses new ${refused.join(' and ')}; queues and locks keep working`,
+          remedy: advice`delete keys or files or purge jobs, and run ${suggest('compact --purge')}; write cached data as evictable keys; or add disk space`,
+        }
+      : { description: `the disk of ${node} is nearly full, so the node refuses new data`, remedy: DISK_SPACE_REMEDY },
+  'history-dropped': ({ node, count }) => ({
+    description: `${node} has dropped job history so that jobs can finish (completed jobs, events and logs: ${count})`,
+    remedy: 'retain fewer finished jobs with the queue settings `keep-completed` and `keep-dead`, or add disk space',
+  }),
+  'deliveries-stopped': ({ groups }) => ({
+    description: `${formatNames(groups)}: deliveries have stopped, because the disks have no space for more jobs to finish`,
+    remedy:
+      'purge dead letters or other messages, delete keys or files, or add disk space: deliveries then resume automatically',
+  }),
+  'catching-up': ({ node }) => ({
+    description: `${node} has just started and is catching up`,
+    remedy: `stop no other node until ${node} has applied its log`,
+  }),
+  faults: ({ node, faults }) =>
+    describeFaults(faults).map((fault) => ({
+      description: `injected fault: ${node} ${fault}`,
+      remedy: advice`run ${suggest('heal')} to end all injected faults`,
+    })),
+  snapshot: ({ group }, { status }) =>
+    snapshotProblems(
+      group,
+      replicasOf(status, group),
+      status.members.filter(lacksSpace).map(({ id }) => id),
+    ),
+  clock: ({ node, ahead_ms, reference }) => {
+    const skew = formatDuration(Math.abs(ahead_ms));
+    const description =
+      reference === null
+        ? `the clock of ${node} is ${skew} ${ahead_ms > 0 ? 'ahead' : 'behind'}: synchronize it`
+        : `the clocks of ${node} and ${reference} are ${skew} apart, and no majority agrees on the time: delays, expiry and schedules may not count the time during which the whole cluster is down`;
+    return { description, remedy: 'synchronize the clocks with NTP: run `timedatectl set-ntp true` on each machine' };
+  },
+  certificate: (condition) => ({
+    description: `${describeExpiry(condition)}${condition.severity === 'outage' ? ', so new connections fail' : ''}: renew it`,
+    remedy: renewalAdviceFor(condition.expiring_ca),
+  }),
+  limit: ({ warning }) => describeLimit(warning),
+  integrity: ({ group }, { status }) => integrityProblems(group, replicasOf(status, group)),
+  'files-lacking': ({ node, lacking }) => ({
+    description: `${node} ${describeLack(lacking)}`,
+    remedy: lackRemedy(node, lacking),
+  }),
+  'files-checking': ({ node }) => ({
+    description: `${node} is checking which files it has`,
+    remedy: `stop no other node until ${node} is done`,
+  }),
+  'files-unreadable': ({ node }) => ({
+    description: `${node} could not read some of its file contents when it started`,
+    remedy: `check the permissions of \`files\` in the data directory, the open file limit and the disk, and restart ${node}`,
+  }),
+  'files-unreachable': ({ files }) => ({
+    description: `no running node has ${describeFiles(files)}: the only copies are on ${formatNames(files.on)}`,
+    remedy: `bring back ${formatList(files.on)}, and do not remove or reset such a node, which would lose the files`,
+  }),
+  'files-at-risk': ({ files }) => ({
+    description: `too few nodes have ${describeFiles(files)}: the only copies are on ${formatNames(files.on)}`,
+    remedy: 'stop, remove or reset none of these nodes until the others have fetched the files',
+  }),
+  'files-lost': ({ count }) => ({
+    description: advice`${describeLostFiles(count)}: see ${suggest('lost')}`,
+    remedy: advice`upload the files again, or give them up with ${suggest('lost remove')}: see "Lost files" in node/docs/troubleshooting.md`,
+  }),
+  'unchecked-groups': ({ groups }, { conditions }) => ({
+    description: `${formatNames(groups)}: availability is unknown, because no reachable node has a replica`,
+    remedy: `check again when this client can reach ${formatList(filterConditions(conditions, 'unchecked').map(({ node }) => node))}`,
+  }),
+  bootstrap: () => ({
+    description: 'the cluster is not bootstrapped yet: it waits for all of its initial members',
+    remedy: 'start every node that the `peers` setting lists, each with the same list',
+  }),
+  'no-replica': ({ groups }, { status }) => outageProblem(status, groups, 'no reachable node has a replica'),
+  'no-majority': ({ groups, alive, voters, majority, obstacle }, { status }) => {
+    const count = `${alive} of ${voters} voters are reachable${obstacle === null ? '' : ` and can ${obstacle}`}`;
+    return outageProblem(status, groups, `no majority: ${count}, a quorum needs ${majority}`);
+  },
+  'no-leader': ({ groups }, { status }) => outageProblem(status, groups, 'no leader'),
+  'at-risk': ({ groups }, { status }) => ({
+    description: describeRisk(groups, modelOf(status).working, status.groups.length),
+    remedy: status.members.every(isUp)
+      ? 'fix the other problems before you stop or restart any node'
+      : 'restore the failed nodes before you stop or restart any other node',
+  }),
+  // `health` and `status` print these two as notes.
+  avoided: null,
+  'connection-limit': null,
+  // A past loss does not fail `health`, because no action would make the cluster healthy again.
+  'cache-loss': null,
+  'erasure-delay': null,
+  // A rolling upgrade waits for `health` between two nodes.
+  'mixed-versions': null,
+};
+
+function memberOf({ members }: ClusterStatus, id: string): MemberStatus {
+  return members.find((member) => member.id === id) as MemberStatus;
+}
+
+/** True if every Raft group is known to have a quorum and a leader. */
+function hasQuorum(conditions: readonly Condition[]): boolean {
+  const kinds = ['unchecked-groups', 'bootstrap', 'no-replica', 'no-majority', 'no-leader'] as const;
+  return filterConditions(conditions, ...kinds).length === 0;
+}
+
+function outageProblem(status: ClusterStatus, groups: readonly string[], cause: string): HealthProblem {
+  return { description: `${formatNames(groups)}: ${cause}`, remedy: quorumAdvice(status) };
 }
 
 function lacksSpace({ state }: MemberStatus): boolean {
@@ -60,44 +199,10 @@ function lacksSpace({ state }: MemberStatus): boolean {
   );
 }
 
-const BOOTSTRAP_PROBLEM: HealthProblem = {
-  description: 'the cluster is not bootstrapped yet: it waits for all of its initial members',
-  remedy: 'start every node that the `peers` setting lists, each with the same list',
-  isOutage: true,
-};
-
-/** True if no Raft group has ever held an election, and a member is missing. */
-function awaitsBootstrap({ members }: ClusterStatus): boolean {
-  const groups = members.flatMap(({ state }) => Object.values(state?.groups ?? {}));
-  const isRepairing = members.some(({ state }) => state?.repair != null);
-  return groups.length > 0 && groups.every(({ term }) => term === 0) && !isRepairing && !members.every(isUp);
-}
-
-/** Reports clock skew relative to a node whose clock agrees with a majority, or else to the first node. */
-function clockProblems({ members }: ClusterStatus): HealthProblem[] {
-  const reports = members.flatMap(({ id, state }) => (state?.clocks ? [{ id, ...state.clocks }] : []));
-  const reference = reports.find(({ agreed }) => agreed) ?? reports[0];
-  return Object.entries(reference?.ahead_ms ?? {}).map(([id, ahead_ms]) => {
-    const skew = `${formatDuration(Math.abs(ahead_ms))} ${ahead_ms > 0 ? 'ahead' : 'behind'}`;
-    const description = reference?.agreed
-      ? `the clock of ${id} is ${skew}: synchronize it`
-      : `the clocks of ${id} and ${reference?.id} are ${formatDuration(Math.abs(ahead_ms))} apart, and no majority agrees on the time: delays, expiry and schedules may not count the time during which the whole cluster is down`;
-    return { description, remedy: 'synchronize the clocks with NTP: run `timedatectl set-ntp true` on each machine' };
-  });
-}
-
-/** Reports certificates that have expired or expire within a week. After expiry, connections to the node fail. */
-function certificateProblems({ members }: ClusterStatus): HealthProblem[] {
-  return members.flatMap(({ id, state }): HealthProblem | [] => {
-    const expiresAt = state?.certificate_ends;
-    if (typeof expiresAt !== 'number') return [];
-    const certificate = `${describeExpiring(state?.expiring_ca)} of ${id}`;
-    const day = new Date(expiresAt).toISOString().slice(0, 10);
-    const remedy = renewalAdviceFor(state?.expiring_ca);
-    return state?.certificate_expired
-      ? { description: `${certificate} expired on ${day}, so new connections fail: renew it`, remedy, isOutage: true }
-      : { description: `${certificate} expires on ${day}: renew it`, remedy };
-  });
+/** Returns, for example, `the certificate of n1 expires on 2027-01-02`. */
+export function describeExpiry({ node, expires_at, expiring_ca, severity }: Condition<'certificate'>): string {
+  const day = new Date(expires_at).toISOString().slice(0, 10);
+  return `${describeExpiring(expiring_ca)} of ${node} ${severity === 'outage' ? 'expired' : 'expires'} on ${day}`;
 }
 
 export const CERT_RENEWAL_ADVICE =
@@ -107,93 +212,4 @@ export function renewalAdviceFor(expiring_ca = ''): string {
   return expiring_ca === ''
     ? CERT_RENEWAL_ADVICE
     : 'replace that CA certificate in the file of the `cert` or `ca` setting, because a new node certificate alone does not help. If its key changes, see "Renewing a certificate" in the manual';
-}
-
-function nodeProblems(status: ClusterStatus, member: MemberStatus): HealthProblem[] {
-  const { id, state } = member;
-  if (state === null) return [uncheckedMemberProblem(member)];
-  const { repair, space, stall, pressure, refused } = state;
-  const groups = [...modelOf(status).groups.values()];
-  const lostLeader = groups.filter(({ detached }) => detached.includes(id)).map((group) => group.id);
-  const problems = linkProblems(status, member);
-  const add = (description: string, remedy: Text) => problems.push({ description, remedy });
-  // A node under repair is expected to have no leader, so report only the repair.
-  if (repair !== null)
-    add(
-      describeRepair(id, repair),
-      `${id} resyncs automatically while the other nodes are up: restore contact with any that are missing, and check the disk of ${id}`,
-    );
-  else if (lostLeader.length > 0)
-    add(
-      `${id} has no contact with the leader of ${formatNames(lostLeader)}`,
-      `check that the other nodes can reach ${id}`,
-    );
-  if (stall != null)
-    add(
-      `the disk of ${id} is stalled: a write to ${stall.file} has not finished for ${formatAge(stall.since_ms)}`,
-      `check the disk of ${id} and the kernel log of its machine, and stop no other node: ${id} resumes automatically when the write finishes`,
-    );
-  if (space === 'low' && refused?.includes('jobs') === false)
-    add(
-      `the disk of ${id} is nearly full, so the node refuses new ${refused.join(' and ')}; queues and locks keep working`,
-      advice`delete keys or files or purge jobs, and run ${suggest('compact --purge')}; write cached data as evictable keys; or add disk space`,
-    );
-  else if (space !== 'ok')
-    add(
-      `the disk of ${id} is ${space === 'full' ? 'full' : 'nearly full, so the node refuses new data'}`,
-      advice`purge completed jobs, dead letters or other messages, delete keys or files and run ${suggest('compact')}, or add disk space, but do not delete anything inside the data directory`,
-    );
-  if (pressure?.dropped)
-    add(
-      `${id} has dropped job history so that jobs can finish (completed jobs, events and logs: ${pressure.dropped})`,
-      'retain fewer finished jobs with the queue settings `keep-completed` and `keep-dead`, or add disk space',
-    );
-  if (pressure?.stopped.length)
-    add(
-      `${formatNames(pressure.stopped)}: deliveries have stopped, because the disks have no space for more jobs to finish`,
-      'purge dead letters or other messages, delete keys or files, or add disk space: deliveries then resume automatically',
-    );
-  // Without a leader, or with one of the problems above, the node cannot catch up, so only that cause is reported.
-  const needsSnapshot = Object.values(state.groups).some(({ installing }) => installing);
-  if (state.starting && problems.length === 0 && !needsSnapshot && groups.every(({ leader }) => leader !== ''))
-    add(`${id} has just started and is catching up`, `stop no other node until ${id} has applied its log`);
-  for (const fault of describeFaults(state.faults ?? []))
-    add(`injected fault: ${id} ${fault}`, advice`run ${suggest('heal')} to end all injected faults`);
-  return problems;
-}
-
-function groupProblems(status: ClusterStatus): HealthProblem[] {
-  const { groups: summaries, working, network } = modelOf(status);
-  const stateByNode = new Map(status.members.map(({ id, state }) => [id, state]));
-  const groupsByProblem = new Map<string, string[]>();
-  const addProblem = (description: string, group: string) =>
-    groupsByProblem.set(description, [...(groupsByProblem.get(description) ?? []), group]);
-  const fragile: FragileGroup[] = [];
-  const unchecked = uncheckedGroups(status);
-  for (const { id: group, leader, voters, level, alive, majority, criticalVoters, repairing } of summaries.values()) {
-    const replicas = groupRows(status, [group])[0]?.replicas ?? [];
-    const unwritable = replicas.filter((id) => diskFailureOf(stateByNode.get(id)) !== null);
-    const voteNote = unwritable.length > 0 ? ' and can write' : repairing.length > 0 ? ' and can vote' : '';
-    if (unchecked.includes(group)) continue;
-    if (voters === 0) addProblem('no reachable node has a replica', group);
-    else if (level === 'lost')
-      addProblem(
-        `no majority: ${alive} of ${voters} voters are reachable${voteNote}, a quorum needs ${majority}`,
-        group,
-      );
-    else if (leader === '') addProblem('no leader', group);
-    if (level === 'edge' && (alive < voters || network.hasCuts)) fragile.push({ id: group, criticalVoters });
-  }
-  const risk = describeRisk(fragile, working, status.groups.length);
-  const riskRemedy = status.members.every(isUp)
-    ? 'fix the other problems before you stop or restart any node'
-    : 'restore the failed nodes before you stop or restart any other node';
-  return [
-    ...[...groupsByProblem].map(([description, groups]) => ({
-      description: `${formatNames(groups)}: ${description}`,
-      remedy: quorumAdvice(status),
-      isOutage: true as const,
-    })),
-    ...(risk === '' ? [] : [{ description: risk, remedy: riskRemedy }]),
-  ];
 }

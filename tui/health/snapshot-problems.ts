@@ -45,35 +45,44 @@ export function describeTransfer(id: string, replicas: ReportedReplicas): string
     : `${formatSize(bytes)} of at most ${formatSize(store_bytes)} sent, ${rate}`;
 }
 
+interface SnapshotLag {
+  readonly id: string;
+  readonly cause: SnapshotProblem | 'receiving' | 'waiting';
+}
+
+/** Returns the replicas of one Raft group that need a snapshot to catch up. */
+export function findSnapshotLags(replicas: ReportedReplicas): SnapshotLag[] {
+  const leader = replicas.find(({ state }) => state.role === 'leader')?.state;
+  return replicas.flatMap(({ id, state }): SnapshotLag[] => {
+    const problem = problemOf(state);
+    // A replica that was removed while its node was down does not know that, and needs nothing.
+    const isVoter = (leader ?? state).voters.includes(id);
+    if (problem !== null && (isVoter || leader?.learners.includes(id))) return [{ id, cause: problem }];
+    // A snapshot is the normal way to fill a new replica, which has no vote yet.
+    if (!isVoter) return [];
+    if (state.installing) return [{ id, cause: 'receiving' }];
+    const isWaiting = leader !== undefined && state.last < leader.first - 1 && !state.repairing;
+    return isWaiting ? [{ id, cause: 'waiting' }] : [];
+  });
+}
+
 /** `lackingSpace` lists the nodes that cannot catch up until they get disk space. */
 export function snapshotProblems(
   group: string,
   replicas: ReportedReplicas,
   lackingSpace: readonly string[] = [],
 ): HealthProblem[] {
-  const leader = replicas.find(({ state }) => state.role === 'leader')?.state;
-  return replicas.flatMap(({ id, state }): HealthProblem[] => {
-    const problem = problemOf(state);
-    // A replica that was removed while its node was down does not know that, and needs nothing.
-    const isVoter = (leader ?? state).voters.includes(id);
-    if (problem !== null && (isVoter || leader?.learners.includes(id))) {
-      const { cause, remedy } = PROBLEM_TEXTS[problem];
-      return [{ description: `${id} is not catching up in ${group}: ${cause}`, remedy: remedy(id) }];
+  return findSnapshotLags(replicas).map(({ id, cause }) => {
+    if (cause !== 'receiving' && cause !== 'waiting') {
+      const texts = PROBLEM_TEXTS[cause];
+      return { description: `${id} is not catching up in ${group}: ${texts.cause}`, remedy: texts.remedy(id) };
     }
-    // A snapshot is the normal way to fill a new replica, which has no vote yet.
-    if (!isVoter) return [];
     const remedy = lackingSpace.includes(id)
       ? PROBLEM_TEXTS.space.remedy(id)
       : `no action needed: ${id} catches up automatically`;
+    if (cause === 'waiting') return { description: `${id} is far behind and waits for a snapshot of ${group}`, remedy };
     const transfer = describeTransfer(id, replicas);
-    if (state.installing)
-      return [
-        {
-          description: `${id} is far behind and is receiving a snapshot of ${group}${transfer && ` (${transfer})`}`,
-          remedy,
-        },
-      ];
-    const isWaiting = leader !== undefined && state.last < leader.first - 1 && !state.repairing;
-    return isWaiting ? [{ description: `${id} is far behind and waits for a snapshot of ${group}`, remedy }] : [];
+    const description = `${id} is far behind and is receiving a snapshot of ${group}${transfer && ` (${transfer})`}`;
+    return { description, remedy };
   });
 }

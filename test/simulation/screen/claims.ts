@@ -164,6 +164,8 @@ function* healthClaims(step: SettledStep): Generator<Claim> {
   const { problems, groups } = step.results;
   const matching = (pattern: RegExp) => problems.flatMap((problem) => pattern.exec(problem)?.[1] ?? []).join(' ');
   yield ['health, healthy', problems.length === 0, isIntact(step)];
+  if (problems.length > 0)
+    yield [`header, good despite "${problems[0]}"`, summarizeHealth(step.state).level === 'good', false];
   const absent = idsOf(step.nodes).filter((id) => !isRunning(step, id));
   yield ['health, absent nodes', namesIn(matching(/^(n\d) is (?:down|paused)/)), absent];
   const lost = matching(/^(.*?): no (?:majority|reachable node)/);

@@ -53,6 +53,12 @@ function toNodeReport(state: ScreenState, node: NodeView): NodeReport {
   };
 }
 
+/** True if node `id` has had no connection to `peer` for longer than a start or a reconnect takes. */
+export function hasLastingDisconnect(state: ScreenState, id: string, peer: string): boolean {
+  const [report, peerReport] = [id, peer].map((each) => state.nodes[each] && toNodeReport(state, state.nodes[each]));
+  return report?.disconnected?.includes(peer) === true && !report.isStarting && !peerReport?.isStarting;
+}
+
 /** Returns all Raft groups: `c`, then the shards in order. Empty until a node reports the number of shards. */
 export function selectGroups(state: ScreenState): readonly GroupSummary[] {
   return [...selectModel(state).groups.values()];
@@ -114,11 +120,6 @@ export function isShardAvailable(state: ScreenState, name: string): boolean {
 /** True if the node's report about the Raft group's contents is current: the node responds, and leads the group. */
 export function isCurrentSource(state: ScreenState, node: NodeView, group: string): boolean {
   return isLive(state, node) && isGroupAvailable(state, group) && selectGroup(state, group)?.leader === node.id;
-}
-
-/** Returns the live nodes whose disk is stalled or full. */
-export function unwritableNodes(state: ScreenState): NodeView[] {
-  return sortedNodes(state).filter((node) => isLive(state, node) && diskFailureOf(node.told) !== null);
 }
 
 export function isIsolated(state: ScreenState, { id }: NodeView): boolean {

@@ -1,15 +1,11 @@
 /** Summarizes the cluster's health in one sentence, with the command that fixes it. Pure. */
 
-import { diskFailureOf, fileSafetyOf } from '../../../protocol/schema/cluster-reports.js';
-import { computeTolerance, type FailureTolerance } from '../../../protocol/schema/failure-tolerance.js';
-import type { FileSafety } from '../../../protocol/schema/file-safety.js';
-import type { GroupState } from '../../../protocol/schema/node-state.js';
-import { describeExpiring } from '../../../protocol/tls/chain.js';
+import { computeTolerance } from '../../../protocol/schema/failure-tolerance.js';
 import { measureReplay } from '../../connection/replay-wait.js';
 import { summarizeAvoidance } from '../../health/avoided-members.js';
-import { countFiles, describeLack, describeLostFiles } from '../../health/file-copies.js';
-import { areAllReplicasStopped } from '../../health/integrity-problems.js';
-import { collectConnectionWarnings, collectLimitWarnings, summarizeLimit } from '../../health/limit-problems.js';
+import { type Condition, filterConditions } from '../../health/conditions.js';
+import { countFiles, describeLostFiles } from '../../health/file-copies.js';
+import { summarizeLimit } from '../../health/limit-problems.js';
 import { describeNetwork, formatSides, isSingleIsolation } from '../../health/partition-text.js';
 import { formatList, formatNames } from '../../syntax/names.js';
 import {
@@ -20,17 +16,10 @@ import {
   selectReports,
   selectSafety,
 } from './cluster-safety.js';
-import { isNodePresent, isTransferringLeader, selectGroups, selectModel, unwritableNodes } from './group-summaries.js';
+import { isNodePresent, isTransferringLeader, selectGroups, selectModel } from './group-summaries.js';
+import { type HeaderWarning, renderWarnings, selectConditions } from './header-warnings.js';
 import type { NodeView, ScreenState } from './screen-state.js';
-import {
-  absenceOf,
-  activeFaults,
-  isLive,
-  isLoginRefused,
-  isStatusForbidden,
-  selectAvoidances,
-  sortedNodes,
-} from './selectors.js';
+import { absenceOf, activeFaults, isLive, isLoginRefused, isStatusForbidden, sortedNodes } from './selectors.js';
 
 export interface HealthSummary {
   readonly level: 'unknown' | 'good' | 'warn' | 'bad';
@@ -50,8 +39,9 @@ export function summarizeHealth(state: ScreenState): HealthSummary {
   if (isStatusForbidden(state)) return forbiddenSummary(nodes);
   if (safety.level === 'unknown')
     return { ...CONNECTING_SUMMARY, label: nodes.some(isStarting) ? 'STARTING' : 'CONNECTING' };
-  if (safety.level === 'lost') return noQuorumSummary(state, safety, missing);
-  const integrity = integritySummary(state);
+  const conditions = selectConditions(state);
+  if (safety.level === 'lost') return noQuorumSummary(state, conditions, safety, missing);
+  const integrity = integritySummary(conditions);
   if (integrity !== undefined) return integrity;
   const replay = replaySummary(state, nodes);
   if (replay !== undefined) return replay;
@@ -59,27 +49,30 @@ export function summarizeHealth(state: ScreenState): HealthSummary {
     ({ id, leader }) => leader === '' && !isTransferringLeader(state, id),
   ).length;
   if (leaderless > 0) return electionSummary(state, leaderless);
-  const reports = selectReports(state);
-  const files = fileSafetyOf(reports);
-  return (
-    (files && unreadableFilesSummary(state, files, missing)) ??
-    availableSummary(state, safety, missing, computeTolerance(reports))
-  );
+  return unreadableFilesSummary(state, conditions, missing) ?? availableSummary(state, conditions, safety, missing);
 }
 
 function unreadableFilesSummary(
   state: ScreenState,
-  { lost, unreachable }: FileSafety,
+  conditions: readonly Condition[],
   missing: readonly NodeView[],
 ): HealthSummary | undefined {
-  if (unreachable.files > 0) {
-    const without = ` without ${formatNames(unreachable.on)}`;
-    const holders = missing.filter(({ id }) => unreachable.on.includes(id));
-    const texts = [`${without}: no other node has ${countFiles(unreachable)}`, without, ''] as const;
+  const [unreachable] = filterConditions(conditions, 'files-unreachable');
+  if (unreachable?.severity === 'outage') {
+    const { files } = unreachable;
+    const without = ` without ${formatNames(files.on)}`;
+    const holders = missing.filter(({ id }) => files.on.includes(id));
+    const texts = [`${without}: no other node has ${countFiles(files)}`, without, ''] as const;
     return { level: 'bad', label: 'PARTLY UNAVAILABLE', texts, remedyCommand: firstRemedy(state, holders) || 'health' };
   }
-  if (lost === 0) return undefined;
-  return { level: 'bad', label: 'FILES LOST', texts: [`: ${describeLostFiles(lost)}`, ''], remedyCommand: 'lost' };
+  const [lost] = filterConditions(conditions, 'files-lost');
+  if (lost === undefined) return undefined;
+  return {
+    level: 'bad',
+    label: 'FILES LOST',
+    texts: [`: ${describeLostFiles(lost.count)}`, ''],
+    remedyCommand: 'lost',
+  };
 }
 
 const CONNECTING_SUMMARY = { level: 'unknown', texts: [''], remedyCommand: '' } as const;
@@ -109,10 +102,15 @@ function forbiddenSummary(nodes: readonly NodeView[]): HealthSummary {
   return { level: down.length === 0 ? 'unknown' : 'warn', label: 'CONNECTED', texts, remedyCommand: '' };
 }
 
-function noQuorumSummary(state: ScreenState, safety: ClusterSafety, missing: readonly NodeView[]): HealthSummary {
+function noQuorumSummary(
+  state: ScreenState,
+  conditions: readonly Condition[],
+  safety: ClusterSafety,
+  missing: readonly NodeView[],
+): HealthSummary {
   const isAll = safety.groups.length === selectGroups(state).length;
   const missingText = missing.length === 0 ? ' without a quorum' : ` without ${formatNodeIds(missing)}`;
-  const disks = describeDiskFailures(state);
+  const disks = describeDiskFailures(state, conditions);
   const detail = disks === '' ? (isAll ? '' : describeAffectedGroups(state, safety)) : disks;
   return {
     level: 'bad',
@@ -123,21 +121,19 @@ function noQuorumSummary(state: ScreenState, safety: ClusterSafety, missing: rea
 }
 
 /** Returns a summary if a software fault has stopped a replica or made replicas differ. */
-function integritySummary(state: ScreenState): HealthSummary | undefined {
-  const live = sortedNodes(state).filter((node) => isLive(state, node));
-  const hasFault = ({ stopped: stop, differs }: GroupState) => stop !== undefined || differs !== undefined;
-  const faulty = new Set(
-    live.flatMap(({ groups }) => Object.entries(groups).flatMap(([id, replica]) => (hasFault(replica) ? [id] : []))),
-  );
-  if (faulty.size === 0) return undefined;
-  const replicasOf = (group: string) =>
-    live.flatMap(({ id, groups }) => (groups[group] === undefined ? [] : [{ id, state: groups[group] }]));
-  const stoppedGroups = [...faulty].filter((group) => areAllReplicasStopped(replicasOf(group)));
+function integritySummary(conditions: readonly Condition[]): HealthSummary | undefined {
+  const faults = filterConditions(conditions, 'integrity');
+  if (faults.length === 0) return undefined;
+  const stoppedGroups = faults.filter(({ severity }) => severity === 'outage').map(({ group }) => group);
   if (stoppedGroups.length > 0) {
     const texts = [`: a bug has stopped ${formatNames(stoppedGroups)}`, ' due to a bug', ''] as const;
     return { level: 'bad', label: 'PARTLY UNAVAILABLE', texts, remedyCommand: 'health' };
   }
-  const texts = [`, but a replica of ${formatNames([...faulty])} is faulty`, ', with a faulty replica', ''] as const;
+  const texts = [
+    `, but a replica of ${formatNames(faults.map(({ group }) => group))} is faulty`,
+    ', with a faulty replica',
+    '',
+  ] as const;
   return { level: 'warn', label: 'AVAILABLE', texts, remedyCommand: 'health' };
 }
 
@@ -172,10 +168,11 @@ function electionSummary(state: ScreenState, leaderless: number): HealthSummary 
 
 function availableSummary(
   state: ScreenState,
+  conditions: readonly Condition[],
   safety: ClusterSafety,
   missing: readonly NodeView[],
-  { node_failures_left: spareNodes, limited_by_files }: FailureTolerance,
 ): HealthSummary {
+  const { node_failures_left: spareNodes, limited_by_files } = computeTolerance(selectReports(state));
   const nodes = sortedNodes(state);
   const faulty = nodes.filter((node) => activeFaults(state, node).length > 0);
   const remedyCommand = firstRemedy(state, [...missing, ...faulty]);
@@ -186,67 +183,47 @@ function availableSummary(
       network.sides.length > 1 ? [`, but split into ${formatSides(network)}`, ', but split'] : [', with cut links'];
     return { ...base, texts: [`, but ${describeNetwork(network)}`, ...brief, ''] };
   }
-  const reports = nodes.filter((node) => isLive(state, node)).map(({ told }) => told);
-  const [limit] = [...collectLimitWarnings(reports), ...collectConnectionWarnings(reports)];
+  const limit = filterConditions(conditions, 'limit', 'connection-limit')[0]?.warning;
   // A cluster of one or two nodes is always at risk, which must not hide a limit.
   const isSmallAndComplete = nodes.length < 3 && missing.length === 0;
   if (safety.level === 'edge' && !(isSmallAndComplete && limit !== undefined))
-    return { ...base, texts: atRiskTexts(state, safety, missing, base.remedyCommand !== '') };
-  const disks = describeDiskFailures(state);
-  const low = nodes.filter((node) => isLive(state, node) && node.told.space === 'low');
-  const fileWarnings = describeFileWarnings(state, limited_by_files);
-  const avoided = [...selectAvoidances(state)];
-  const describeAvoided = (isDrained: boolean) =>
-    avoided.flatMap(([id, avoidance]) =>
-      avoidance.drained === isDrained ? [`${id} is ${summarizeAvoidance(avoidance)}`] : [],
-    );
-  const slowWarnings = describeAvoided(false);
-  const expiry = describeCertificateExpiry(nodes.filter((node) => isLive(state, node)));
-  const unchecked = nodes.filter((node) => absenceOf(state, node) === 'down' && !missing.includes(node));
-  const shortestTexts = [
-    ...(low.length > 0 ? [', but a disk is nearly full'] : []),
-    ...(expiry.length > 0 ? [', but a certificate expires'] : []),
-    '',
+    return { ...base, texts: atRiskTexts(state, conditions, safety, missing, base.remedyCommand !== '') };
+  // The tolerance is unknown until a replica of every Raft group, and every node that is connecting, has reported.
+  const isKnown = spareNodes !== null && nodes.every((node) => absenceOf(state, node) !== 'connecting');
+  const isAtRisk = isKnown && spareNodes === 0;
+  const all: HeaderWarning[] = [
+    ...(missing.length > 0
+      ? [{ text: `${formatNodeIds(missing)} ${missing.length === 1 ? 'is' : 'are'} missing` }]
+      : []),
+    ...describeTooFewCopies(state, conditions, limited_by_files),
+    // If a snapshot leaves no failure to spare, the header shows that consequence, and the node's card the cause.
+    ...renderWarnings(
+      conditions.filter(({ kind }) => kind !== 'snapshot' || !isAtRisk),
+      state,
+    ),
   ];
-  const warnings = [
-    ...(missing.length > 0 ? [`${formatNodeIds(missing)} ${missing.length === 1 ? 'is' : 'are'} missing`] : []),
-    ...(unchecked.length > 0 ? [`the TUI cannot reach ${formatNodeIds(unchecked)}`] : []),
-    ...(disks === '' ? [] : [disks]),
-    ...(low.length > 0 ? [`the disk of ${formatNodeIds(low)} is nearly full`] : []),
-    ...fileWarnings.slice(0, 1),
-    ...slowWarnings,
-    ...(faulty.length > 0 ? [`faults are injected on ${formatNodeIds(faulty)}`] : []),
-    ...expiry,
-  ].join(', ');
+  const warnings = all.map(({ text }) => text).join(', ');
+  const briefs = all.flatMap(({ brief }) => brief ?? []).sort((a, b) => b.length - a.length);
   if (limit !== undefined) {
     const text = `, but ${warnings && `${warnings}, `}${summarizeLimit(limit)}`;
     const brief = warnings === '' ? ', near a limit' : `, but ${warnings}`;
     return {
       ...base,
-      texts: [`${text} of ${limit.subject}`, text, brief, ...shortestTexts],
+      texts: [`${text} of ${limit.subject}`, text, brief, ...briefs, ''],
       remedyCommand: remedyCommand || 'health',
     };
   }
   if (warnings !== '') {
-    const brief = faulty.length > 0 ? [', with faults'] : fileWarnings.map((warning) => `, but ${warning}`);
-    const texts = [
-      `, but ${warnings}`,
-      ...slowWarnings.map((warning) => `, but ${warning}`),
-      ...brief,
-      ...shortestTexts,
-    ] as const;
-    return {
-      ...base,
-      texts,
-      remedyCommand: remedyCommand || (unchecked.length > 0 ? 'health' : slowWarnings.length > 0 ? 'status' : ''),
-    };
+    const [command = ''] = all.flatMap(({ command }) => command ?? []);
+    return { ...base, texts: [`, but ${warnings}`, ...briefs, ''], remedyCommand: remedyCommand || command };
   }
-  // The tolerance is unknown until a replica of every Raft group, and every node that is connecting, has reported.
-  const isKnown = spareNodes !== null && nodes.every((node) => absenceOf(state, node) !== 'connecting');
-  if (isKnown && spareNodes === 0)
+  if (isAtRisk)
     return { ...base, texts: [', but no node failure is tolerated', ', at risk', ''], remedyCommand: 'status' };
   const tolerance = isKnown ? `, ${describeTolerance(spareNodes)} can fail` : '';
-  const drained = describeAvoided(true).join(', ');
+  // A slow node that is not drained would have caused a warning.
+  const drained = filterConditions(conditions, 'avoided')
+    .map(({ node, avoidance }) => `${node} is ${summarizeAvoidance(avoidance)}`)
+    .join(', ');
   return {
     level: 'good',
     label: 'AVAILABLE',
@@ -255,40 +232,30 @@ function availableSummary(
   };
 }
 
-/** Returns variants of a warning about the copies of files, longest first; empty if there is none. */
-function describeFileWarnings(state: ScreenState, hasTooFewCopies: boolean): string[] {
-  const behind = sortedNodes(state).filter((node) => isLive(state, node) && node.told.file_copies?.lacking);
-  const lacks = behind.flatMap(({ id, told }) => {
-    const lacking = told.file_copies?.lacking;
-    return lacking ? [`${id} ${describeLack(lacking)}`] : [];
-  });
-  if (lacks.length > 0)
-    return [lacks.join(', '), `${formatNodeIds(behind)} ${behind.length === 1 ? 'lacks' : 'lack'} files`];
-  if (!hasTooFewCopies) return [];
+/** Warns about the copies of files, unless the warning about nodes that lack files already gives the cause. */
+function describeTooFewCopies(
+  state: ScreenState,
+  conditions: readonly Condition[],
+  limitsTolerance: boolean,
+): HeaderWarning[] {
+  const hasTooFew =
+    limitsTolerance || filterConditions(conditions, 'files-checking', 'files-unreachable', 'files-at-risk').length > 0;
+  if (!hasTooFew || filterConditions(conditions, 'files-lacking').length > 0) return [];
   // A copy does not count until its node has checked it.
   const isChecking = ({ told: { file_copies: copies } }: NodeView) =>
     copies?.confirmed === false || copies?.census === null;
   const checking = sortedNodes(state).filter((node) => isLive(state, node) && isChecking(node));
-  if (checking.length === 0) return ['files have too few copies'];
-  return [`${formatNodeIds(checking)} ${checking.length === 1 ? 'is' : 'are'} checking files`];
-}
-
-function describeCertificateExpiry(nodes: readonly NodeView[]): string[] {
-  const expiring = nodes.flatMap(({ id, told }) =>
-    told.certificate_ends == null
-      ? []
-      : [{ id, expiresAt: told.certificate_ends, ca: told.expiring_ca, isExpired: told.certificate_expired }],
-  );
-  const [first] = expiring.sort((a, b) => a.expiresAt - b.expiresAt);
-  if (first === undefined) return [];
-  return [
-    `${describeExpiring(first.ca)} of ${first.id} ${first.isExpired ? 'expired' : 'expires'} on ${new Date(first.expiresAt).toISOString().slice(0, 10)}`,
-  ];
+  const text =
+    checking.length === 0
+      ? 'files have too few copies'
+      : `${formatNodeIds(checking)} ${checking.length === 1 ? 'is' : 'are'} checking files`;
+  return [{ text, brief: `, but ${text}` }];
 }
 
 /** Describes what one more node failure would stop and, if no command can fix it, until when the risk lasts. */
 function atRiskTexts(
   state: ScreenState,
+  conditions: readonly Condition[],
   safety: ClusterSafety,
   missing: readonly NodeView[],
   hasRemedy: boolean,
@@ -303,20 +270,15 @@ function atRiskTexts(
   const resyncText =
     missing.length > 0 || repairing.length === 0 ? '' : ` until ${formatNodeIds(repairing)} has resynced`;
   const brief = isAll ? ', at risk' : ', partly at risk';
-  const disks = describeDiskFailures(state);
+  const disks = describeDiskFailures(state, conditions);
   if (disks !== '') return [`, but ${risk}: ${disks}`, `${brief}: ${disks}`, brief, ''];
   return [`, but ${risk}${missingText}${resyncText}`, `, but ${risk}`, brief, ''];
 }
 
 /** Returns, for example, `the disk of n1 is stalled`; '' if all live nodes can write. */
-function describeDiskFailures(state: ScreenState): string {
-  return (['stalled', 'full'] as const)
-    .flatMap((failure) => {
-      const nodes = unwritableNodes(state).filter(({ told }) => diskFailureOf(told) === failure);
-      if (nodes.length === 0) return [];
-      const ids = formatNodeIds(nodes);
-      return [nodes.length === 1 ? `the disk of ${ids} is ${failure}` : `the disks of ${ids} are ${failure}`];
-    })
+function describeDiskFailures(state: ScreenState, conditions: readonly Condition[]): string {
+  return renderWarnings(conditions, state, ['disk-stalled', 'disk-full'])
+    .map(({ text }) => text)
     .join(', ');
 }
 

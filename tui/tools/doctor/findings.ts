@@ -1,13 +1,14 @@
 /** Derives the problems of a machine or cluster, and their remedies, from collected facts. Pure. */
 
 import { memoryNeededFor } from '../../../protocol/config/memory-settings.js';
-import { LOSS_REMEDY, LOSS_REPORTED_MS, summarizeLatestLoss } from '../../../protocol/schema/cache-losses.js';
+import { LOSS_REMEDY, LOSS_REPORTED_MS } from '../../../protocol/schema/cache-losses.js';
 import { type ChainExpiry, describeExpiring } from '../../../protocol/tls/chain.js';
 import { describeLoss } from '../../format/cache-text.js';
 import { formatAge, formatLatency, formatSize } from '../../format/format.js';
 import { avoidancesOf, describeAvoidance, describeSlowness, slownessRemedy } from '../../health/avoided-members.js';
 import type { ClusterStatus } from '../../health/cluster-status.js';
-import { findProblems, renewalAdviceFor } from '../../health/problems.js';
+import type { Condition, ConditionKind } from '../../health/conditions.js';
+import { createProblemContext, type ProblemContext, renderProblems, renewalAdviceFor } from '../../health/problems.js';
 import { DEFAULT_PLACE } from '../../syntax/advice.js';
 import { DAY_MS } from '../../syntax/limits.js';
 
@@ -159,19 +160,9 @@ export function diagnoseCluster(
   p99SyncSeconds: ReadonlyMap<string, number>,
   place = DEFAULT_PLACE,
 ): DoctorFinding[] {
+  const context = createProblemContext(status, place);
   return [
-    ...findProblems(status, place).map(({ description, linkFailureCause, remedy, isOutage }) =>
-      (isOutage ? errorFinding : warningFinding)(
-        linkFailureCause === undefined ? description : `${description}: ${linkFailureCause}`,
-        remedy,
-      ),
-    ),
-    ...[...avoidancesOf(status)].flatMap(([id, { drained, slow }]) =>
-      drained || slow === null ? [] : [warningFinding(describeSlowness(id, slow), place.render(slownessRemedy(id)))],
-    ),
-    ...checkCacheLosses(status),
-    ...checkErasures(status),
-    ...checkVersions(status),
+    ...context.conditions.flatMap((condition) => renderFindings(condition, context)),
     ...[...p99SyncSeconds]
       .filter(([, seconds]) => seconds > P99_SYNC_SECONDS_MAX)
       .map(([id, seconds]) =>
@@ -190,38 +181,80 @@ export function describeDrainedNodes(status: ClusterStatus, place = DEFAULT_PLAC
   );
 }
 
-/** A past loss does not fail `health`, because no action would make the cluster healthy again. */
-function checkCacheLosses({ members }: ClusterStatus): DoctorFinding[] {
-  const loss = summarizeLatestLoss(members.flatMap(({ state }) => state?.cache_losses ?? []));
-  if (loss === undefined) return [];
-  const time = `${new Date(loss.at).toISOString().slice(0, 19)}Z`;
-  const what = `${describeLoss(loss)} at ${time}: both nodes that had their \`memory\` writes failed before a flush`;
-  return [
-    warningFinding(what, `${LOSS_REMEDY}. This warning ends ${LOSS_REPORTED_MS / 3_600_000} hours after the loss`),
-  ];
+function renderFindings<K extends ConditionKind>(condition: Condition<K>, context: ProblemContext): DoctorFinding[] {
+  return RENDERERS[condition.kind]?.(condition, context) ?? [];
 }
 
-function checkErasures({ members }: ClusterStatus): DoctorFinding[] {
-  return members.flatMap(({ id, state }) => {
-    if (!state?.erasure_delay) return [];
-    const { since_ms, error } = state.erasure_delay;
-    const what = `${id} has not erased the contents of a file that was purged ${formatAge(since_ms)} ago`;
-    return error === null
-      ? warningFinding(what, 'run `concord compact --purge` to erase them without pauses')
-      : warningFinding(`${what}: ${error}`, `fix that cause, and ${id} retries automatically`);
-  });
+/** Words a condition as `health` does, and adds the remedy and the cause of a failed link. */
+function renderAsProblem(condition: Condition, context: ProblemContext): DoctorFinding[] {
+  return renderProblems(condition, context).map(({ description, linkFailureCause, remedy, isOutage }) =>
+    (isOutage ? errorFinding : warningFinding)(
+      linkFailureCause === undefined ? description : `${description}: ${linkFailureCause}`,
+      remedy,
+    ),
+  );
 }
 
-function checkVersions({ members }: ClusterStatus): DoctorFinding[] {
-  const versions = new Map<string, string[]>();
-  for (const { id, state } of members)
-    if (state !== null) versions.set(state.version, [...(versions.get(state.version) ?? []), id]);
-  if (versions.size < 2) return [];
-  const versionList = [...versions].map(([version, ids]) => `${ids.join(' ')} ${version}`).join(', ');
-  return [
-    warningFinding(`members run different versions: ${versionList}`, 'finish the rolling upgrade, one node at a time'),
-  ];
-}
+/** A condition whose entry is null is no finding. */
+const RENDERERS: {
+  readonly [K in ConditionKind]: ((condition: Condition<K>, context: ProblemContext) => DoctorFinding[]) | null;
+} = {
+  partition: renderAsProblem,
+  absent: renderAsProblem,
+  unchecked: renderAsProblem,
+  'no-link': renderAsProblem,
+  repair: renderAsProblem,
+  detached: renderAsProblem,
+  'disk-stalled': renderAsProblem,
+  'disk-full': renderAsProblem,
+  'disk-low': renderAsProblem,
+  'history-dropped': renderAsProblem,
+  'deliveries-stopped': renderAsProblem,
+  'catching-up': renderAsProblem,
+  faults: renderAsProblem,
+  snapshot: renderAsProblem,
+  clock: renderAsProblem,
+  certificate: renderAsProblem,
+  limit: renderAsProblem,
+  integrity: renderAsProblem,
+  'files-lacking': renderAsProblem,
+  'files-checking': renderAsProblem,
+  'files-unreadable': renderAsProblem,
+  'files-unreachable': renderAsProblem,
+  'files-at-risk': renderAsProblem,
+  'files-lost': renderAsProblem,
+  'unchecked-groups': renderAsProblem,
+  bootstrap: renderAsProblem,
+  'no-replica': renderAsProblem,
+  'no-majority': renderAsProblem,
+  'no-leader': renderAsProblem,
+  'at-risk': renderAsProblem,
+  avoided: ({ node, avoidance: { drained, slow } }, { place }) =>
+    drained || slow === null ? [] : [warningFinding(describeSlowness(node, slow), place.render(slownessRemedy(node)))],
+  // `doctor` prints it as a note.
+  'connection-limit': null,
+  'cache-loss'({ loss }) {
+    const time = `${new Date(loss.at).toISOString().slice(0, 19)}Z`;
+    const what = `${describeLoss(loss)} at ${time}: both nodes that had their \`memory\` writes failed before a flush`;
+    return [
+      warningFinding(what, `${LOSS_REMEDY}. This warning ends ${LOSS_REPORTED_MS / 3_600_000} hours after the loss`),
+    ];
+  },
+  'erasure-delay'({ node, delay: { since_ms, error } }) {
+    const what = `${node} has not erased the contents of a file that was purged ${formatAge(since_ms)} ago`;
+    return [
+      error === null
+        ? warningFinding(what, 'run `concord compact --purge` to erase them without pauses')
+        : warningFinding(`${what}: ${error}`, `fix that cause, and ${node} retries automatically`),
+    ];
+  },
+  'mixed-versions'({ nodesByVersion }) {
+    const versions = [...nodesByVersion].map(([version, ids]) => `${ids.join(' ')} ${version}`).join(', ');
+    return [
+      warningFinding(`members run different versions: ${versions}`, 'finish the rolling upgrade, one node at a time'),
+    ];
+  },
+};
 
 export function errorFinding(what: string, remedy: string): DoctorFinding {
   return { severity: 'error', what, mend: remedy };

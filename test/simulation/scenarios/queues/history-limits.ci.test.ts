@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { findLimitWarnings } from '../../../../node/process/monitoring/limit-usage.js';
 import { QUEUE_LIMITS } from '../../../../node/services/queues/core/limits.js';
-import { limitProblems } from '../../../../tui/health/limit-problems.js';
+import { collectLimitWarnings, describeLimit } from '../../../../tui/health/limit-problems.js';
 import { SimulatedCluster } from '../../cluster/cluster.js';
 import { makeLeader, STEP_TIMEOUT_MS } from '../scenario-helpers.js';
 
@@ -21,12 +21,12 @@ describe('a cluster whose shard reaches its limit of completed jobs', () => {
       }
     };
     const problems = () =>
-      limitProblems(
+      collectLimitWarnings(
         cluster.ids.map((id) => {
           const { node } = cluster.machine(id);
           return { near_limits: node ? findLimitWarnings(node.groups) : [] };
         }),
-      ).map(({ description }) => description);
+      ).map((warning) => describeLimit(warning).description);
 
     await complete('invoices', 1);
     await complete('photos', 9);

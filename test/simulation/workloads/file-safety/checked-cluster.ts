@@ -4,7 +4,7 @@ import type { Cluster } from '../../../../protocol/client/types.js';
 import { fileSafetyOf } from '../../../../protocol/schema/cluster-reports.js';
 import { computeQuorumMargins, computeTolerance } from '../../../../protocol/schema/failure-tolerance.js';
 import type { ClusterStatus } from '../../../../tui/health/cluster-status.js';
-import { fileProblems } from '../../../../tui/health/file-copies.js';
+import { findFileConditions } from '../../../../tui/health/find-conditions.js';
 import { describeProblems } from '../../../../tui/health/problems.js';
 import { countPlacedShards, groupRows } from '../../../../tui/health/status-rows.js';
 import { InvariantViolation } from '../../checkers/invariant-violation.js';
@@ -87,8 +87,9 @@ export class CheckedCluster {
   async expectNoAlarm(task: () => Promise<void>): Promise<void> {
     const { checker } = this;
     checker.onStatus = (status) => {
-      const [problem] = fileProblems(status, computeQuorumMargins(status).placement);
-      const alarm = problem?.description ?? this.#findUnderstatement(status) ?? this.#findNodeUnreadyForFiles();
+      const [condition] = findFileConditions(status);
+      const alarm =
+        (condition && JSON.stringify(condition)) ?? this.#findUnderstatement(status) ?? this.#findNodeUnreadyForFiles();
       if (alarm !== undefined) throw new InvariantViolation(`false alarm during ordinary uploads: ${alarm}`);
     };
     await task();
