@@ -80,9 +80,11 @@ export interface HoldRecord {
   expiresAt: number;
   /** True if `expiresAt` was set by a revocation, not by the hold's own time limit. */
   revoked: boolean;
-  /** From `RULES_V7` on: the end of a revocation's grace period, which no renewal or lock delay can pass. 0: none. */
+  /** From `RULES_V7` on: the end of a revocation's grace period, which no renewal can pass. 0: none. */
   revokedAt: number;
-  /** Lock delay: how long the lock stays unavailable after the holder's session ends. */
+  /** From `RULES_V11` on: the cluster time at which a revocation with `ignore_delay` ends the delay, or Infinity. */
+  delayCutoff: number;
+  /** Lock delay: how long the lock stays unavailable after the holder's session ends or the hold is revoked. */
   delay_ms: number;
   /** The lock stays unavailable until then, even if the hold ends earlier. */
   minHoldEnd: MinHoldEnd;

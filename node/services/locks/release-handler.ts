@@ -3,7 +3,7 @@
 import type { FieldsOf } from '../../../protocol/schema/operations.js';
 import { LOCK_EVENT_KINDS, PERMISSION_LOST_EVENT } from '../../../protocol/schema/services/locks.js';
 import { hasBudget, withinBudget } from '../../engine/entry-budget.js';
-import { RULES_V7 } from '../../engine/rules.js';
+import { RULES_V7, RULES_V11 } from '../../engine/rules.js';
 import { type Command, type OutcomeOf, rejection, result } from '../../engine/service.js';
 import type { LockCounts } from './counts.js';
 import type { LockDeadline } from './deadlines.js';
@@ -54,16 +54,24 @@ export class ReleaseHandler {
   }
 
   /** Revokes all holds of a lock. If `after_ms` > 0, the holders are notified and have that long to release it. */
-  revoke({ lock: name, after_ms }: FieldsOf<'lock.revoke'>, context: ApplyContext): OutcomeOf<'lock.revoke'> {
+  revoke(argument: FieldsOf<'lock.revoke'>, context: ApplyContext): OutcomeOf<'lock.revoke'> {
+    const { lock: name, after_ms, ignore_delay } = argument;
     const lock = this.#tables.locks.get(name);
     if (lock === undefined) return result(encodeIntegers([0, 0]));
     const { token } = lock;
     const holdCount = lock.holds.length;
-    const earlierEnd = this.#tables.revocations.get(name)?.endsAt ?? Number.POSITIVE_INFINITY;
-    const endsAt = Math.min(context.at.time + after_ms, earlierEnd);
-    if (context.at.rulesVersion >= RULES_V7) this.#shortenDelay(lock, endsAt, context);
+    const earlier = this.#tables.revocations.get(name);
+    const graceEnd = context.at.time + after_ms;
+    const endsAt = Math.min(graceEnd, earlier?.endsAt ?? graceEnd);
+    let delayCutoff = earlier?.delayCutoff ?? Number.POSITIVE_INFINITY;
+    if (!revocationRespectsDelay(context)) {
+      if (context.at.rulesVersion >= RULES_V7) this.#shortenDelay(lock, endsAt, context);
+    } else if (ignore_delay) {
+      delayCutoff = Math.min(graceEnd, delayCutoff);
+      this.#shortenDelay(lock, delayCutoff, context);
+    }
     this.#shortenMinHoldRest(lock, endsAt, context);
-    this.#revokeHolds(name, { endsAt, session: 0, number: 0 }, context);
+    this.#revokeHolds(name, { endsAt, delayCutoff, session: 0, number: 0 }, context);
     return result(encodeIntegers([after_ms === 0 && holdCount > 0 ? token : 0, holdCount]));
   }
 
@@ -89,14 +97,20 @@ export class ReleaseHandler {
       this.#tables.setMinHold(hold, { time: Math.min(time, endsAt), date: Math.min(date, endDate) });
   }
 
-  /** Starts the lock delay of a lost hold. The delay ends with the grace period of a revocation, if there is one. */
-  #startDelay(hold: HoldRecord, { at }: ApplyContext): void {
+  /** Starts the lock delay of a lost hold. */
+  #startDelay(hold: HoldRecord, context: ApplyContext): void {
+    const { at } = context;
     const { lock, delay_ms } = hold;
     if (delay_ms === 0) return;
-    const revokedAt =
-      at.rulesVersion >= RULES_V7 ? this.#tables.revocationTimeOf(hold) : hold.revokedAt || Number.POSITIVE_INFINITY;
-    const until = Math.min(at.time + delay_ms, revokedAt);
+    const until = Math.min(at.time + delay_ms, this.#delayCutoffOf(hold, context));
     this.#tables.extendDelay(lock, Math.max(until, at.time + 1));
+  }
+
+  /** Returns the cluster time at which a revocation ends the hold's lock delay, or Infinity. */
+  #delayCutoffOf(hold: HoldRecord, context: ApplyContext): number {
+    if (revocationRespectsDelay(context)) return this.#tables.delayCutoffOf(hold);
+    if (context.at.rulesVersion >= RULES_V7) return this.#tables.revocationTimeOf(hold);
+    return hold.revokedAt || Number.POSITIVE_INFINITY;
   }
 
   continueRevocations(context: ApplyContext): void {
@@ -104,19 +118,20 @@ export class ReleaseHandler {
       this.#revokeHolds(name, revocation, context);
   }
 
-  #revokeHolds(name: string, { endsAt, ...firstOwner }: LockRevocation, context: ApplyContext): void {
+  #revokeHolds(name: string, { endsAt, delayCutoff, ...firstOwner }: LockRevocation, context: ApplyContext): void {
     const { locks, revocations } = this.#tables;
     const { at } = context;
     let steps = 0;
     for (const hold of holdsFrom(locks.get(name)?.holds ?? [], firstOwner)) {
       if (!hasBudget(at, steps++)) {
-        revocations.put(name, { endsAt, session: hold.owner.session, number: hold.owner.number });
+        revocations.put(name, { endsAt, delayCutoff, session: hold.owner.session, number: hold.owner.number });
         this.#grantRules.serveWaiters(context);
         return;
       }
       at.work?.spend(1);
       this.#shortenMinHold(hold, endsAt, context);
-      if (endsAt <= at.time) this.#endHold(hold, LOCK_EVENT_KINDS.revoked, context);
+      this.#tables.lowerDelayCutoff(hold, delayCutoff);
+      if (endsAt <= at.time) this.#endRevokedHold(hold, context);
       else this.#requestRelease(hold, endsAt - at.time, context);
     }
     if (revocations.delete(name)) this.#grantRules.resumeServing(name, context);
@@ -137,7 +152,8 @@ export class ReleaseHandler {
   handleDeadline(due: LockDeadline, context: ApplyContext): void {
     switch (due.kind) {
       case 'end':
-        this.#endHold(due.hold, due.hold.revoked ? LOCK_EVENT_KINDS.revoked : LOCK_EVENT_KINDS.held_too_long, context);
+        if (due.hold.revoked) this.#endRevokedHold(due.hold, context);
+        else this.#endHold(due.hold, LOCK_EVENT_KINDS.held_too_long, context);
         break;
       case 'delay':
         this.#grantRules.endDelay(due.lock);
@@ -175,6 +191,13 @@ export class ReleaseHandler {
     this.#grantRules.endHold(hold, context);
   }
 
+  /** The lock delay applies, because the holder may still be running. */
+  #endRevokedHold(hold: HoldRecord, context: ApplyContext): void {
+    this.#endHold(hold, LOCK_EVENT_KINDS.revoked, context);
+    if (revocationRespectsDelay(context) && this.#tables.delayCutoffOf(hold) > context.at.time)
+      this.#startDelay(hold, context);
+  }
+
   #requestRelease(hold: HoldRecord, after_ms: number, { at }: ApplyContext): void {
     const { lock, owner } = hold;
     this.#tables.scheduleRevocation(hold, at.time + after_ms);
@@ -187,4 +210,9 @@ export class ReleaseHandler {
     this.#grantRules.endHold(hold, context);
     this.#startDelay(hold, context);
   }
+}
+
+/** Before `RULES_V11`, every revocation acts as one with `ignore_delay`. */
+function revocationRespectsDelay({ at }: ApplyContext): boolean {
+  return at.rulesVersion >= RULES_V11;
 }

@@ -31,10 +31,13 @@ const NOTE_FIELD = text(LOCK_SERVICE.limits.note_length_max.value);
  */
 const LOCK_FIELDS = either(either(tuple(u53, u53), tuple(u53, u53, u32)), tuple(u53, u53, u32, u53, u32));
 const HOLD_ITEMS = [u32, u32, u53, u53, flag, u32, NOTE_FIELD] as const;
-/** The longer forms of a hold and of a request never appear before `RULES_V7`. */
+/** The longer forms of a hold and of a request never appear before `RULES_V7`, nor `delayCutoff` before `RULES_V11`. */
 const HOLD_FIELDS = either(
   either(tuple(...HOLD_ITEMS), tuple(...HOLD_ITEMS, u53)),
-  either(tuple(...HOLD_ITEMS, u53, u53, flag), tuple(...HOLD_ITEMS, u53, u53, flag, u53)),
+  either(
+    either(tuple(...HOLD_ITEMS, u53, u53, flag), tuple(...HOLD_ITEMS, u53, u53, flag, u53)),
+    tuple(...HOLD_ITEMS, u53, u53, flag, u53, u53),
+  ),
 );
 const ITEM_FIELDS = tuple(NAME_FIELD, u32, u53, flag);
 const REQUEST_ITEMS = [
@@ -72,8 +75,22 @@ export const LOCK_ROW: RowCodec<string, LockRecord> = {
 };
 
 export const HOLD_ROW: RowCodec<HoldKey, HoldRecord> = {
-  pack({ mode, count, grantedAt, expiresAt, revoked, delay_ms, note, revokedAt, minHoldEnd, isMinHoldUsed }) {
+  pack({
+    mode,
+    count,
+    grantedAt,
+    expiresAt,
+    revoked,
+    delay_ms,
+    note,
+    revokedAt,
+    minHoldEnd,
+    isMinHoldUsed,
+    delayCutoff,
+  }) {
     const packed = [mode, count, grantedAt, expiresAt, revoked, delay_ms, note];
+    if (Number.isFinite(delayCutoff))
+      return [...packed, revokedAt, minHoldEnd.time, isMinHoldUsed, minHoldEnd.date, delayCutoff];
     if (minHoldEnd.date > 0) return [...packed, revokedAt, minHoldEnd.time, isMinHoldUsed, minHoldEnd.date];
     if (minHoldEnd.time > 0) return [...packed, revokedAt, minHoldEnd.time, isMinHoldUsed];
     return revokedAt === 0 ? packed : [...packed, revokedAt];
@@ -91,11 +108,20 @@ export const HOLD_ROW: RowCodec<HoldKey, HoldRecord> = {
       time = 0,
       isMinHoldUsed = false,
       date = 0,
+      delayCutoff = Number.POSITIVE_INFINITY,
     ] = HOLD_FIELDS.check(packed);
     const [lock, owner] = [newLock(name, 0), newOwner(session, number, 0)];
     const minHoldEnd = { time, date };
     const fields = { count, grantedAt, expiresAt, revoked, revokedAt, delay_ms, minHoldEnd, isMinHoldUsed, note };
-    return { lock, owner, mode: parseMode(mode), ...fields, previousOfOwner: undefined, nextOfOwner: undefined };
+    return {
+      lock,
+      owner,
+      mode: parseMode(mode),
+      ...fields,
+      delayCutoff,
+      previousOfOwner: undefined,
+      nextOfOwner: undefined,
+    };
   },
 };
 
@@ -160,12 +186,21 @@ export const LEASE_ROW: RowCodec<LeaseKey, Lease> = {
 export interface LockRevocation {
   /** Cluster time at which the holds end, in ms. */
   readonly endsAt: number;
+  /** See `HoldRecord.delayCutoff`. */
+  readonly delayCutoff: number;
   readonly session: number;
   readonly number: number;
 }
 
+const REVOCATION_FIELDS = either(tuple(u53, u53, u53), tuple(u53, u53, u53, u53));
+
 export const REVOCATION_ROW: RowCodec<string, LockRevocation> = {
-  ...recordRow({ endsAt: u53, session: u53, number: u53 }),
+  pack: ({ endsAt, session, number, delayCutoff }) =>
+    Number.isFinite(delayCutoff) ? [endsAt, session, number, delayCutoff] : [endsAt, session, number],
+  unpack(packed) {
+    const [endsAt, session, number, delayCutoff = Number.POSITIVE_INFINITY] = REVOCATION_FIELDS.check(packed);
+    return { endsAt, session, number, delayCutoff };
+  },
   since: 7,
 };
 

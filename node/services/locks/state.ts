@@ -190,6 +190,11 @@ export class LockTables {
     return revokedAt > 0 ? Math.min(revokedAt, endsAt) : endsAt;
   }
 
+  /** Returns Infinity without a cutoff. Includes one that the work budget has not yet let reach the hold. */
+  delayCutoffOf({ delayCutoff, lock }: HoldRecord): number {
+    return Math.min(delayCutoff, this.revocations.get(lock.name)?.delayCutoff ?? delayCutoff);
+  }
+
   /** Yields each session's holds by owner number and lock name. The holds can change during the loop. */
   *holdsOf(sessions: Iterable<number>, from = FIRST_CLAIM): Iterable<HoldRecord> {
     for (const session of sessions)
@@ -226,6 +231,7 @@ export class LockTables {
       expiresAt: hold_ms > 0 ? time + hold_ms : 0,
       revoked: false,
       revokedAt: 0,
+      delayCutoff: Number.POSITIVE_INFINITY,
       delay_ms,
       minHoldEnd,
       isMinHoldUsed: false,
@@ -297,6 +303,12 @@ export class LockTables {
   lowerRevokedAt(hold: HoldRecord, revokedAt: number): void {
     this.#holdRows.touch(holdKeyOf(hold));
     hold.revokedAt = Math.min(hold.revokedAt || revokedAt, revokedAt);
+  }
+
+  lowerDelayCutoff(hold: HoldRecord, delayCutoff: number): void {
+    if (delayCutoff >= hold.delayCutoff) return;
+    this.#holdRows.touch(holdKeyOf(hold));
+    hold.delayCutoff = delayCutoff;
   }
 
   setExpiry(hold: HoldRecord, expiresAt: number): void {

@@ -26,8 +26,8 @@ export interface AcquireOptions extends CallOptions, LongRunningOptions {
    */
   readonly min_hold_ms?: number;
   /**
-   * If the session ends while it holds the lock, no other owner can acquire the lock for this many milliseconds.
-   * Default: 0.
+   * If the session ends while it holds the lock, or the lock is revoked, no other owner can acquire the lock for this
+   * many milliseconds. Default: 0.
    */
   readonly delay_ms?: number;
   /** A note of up to 255 characters, which `concord lock` shows with the holder. Default: none. */

@@ -129,7 +129,11 @@ export const ACQUIRE_PARAMS = params(
   param('locks', list(REQUESTED_LOCK, limits.locks_per_request_max.value), 'the locks to acquire'),
   WAIT,
   param('hold_ms', quantity('hold_ms', u32), 'if above 0, the time until the locks are released', { default: 0 }),
-  param('delay_ms', quantity('delay_ms', u32), 'how long the locks stay unavailable if their session ends'),
+  param(
+    'delay_ms',
+    quantity('delay_ms', u32),
+    'how long the locks stay unavailable if their session ends or they are revoked',
+  ),
   BIRTH,
   NOTE,
   MIN_HOLD,
@@ -140,6 +144,11 @@ export const RELEASE_PARAMS = params(
   param('token', tokenArg, 'the fencing token, or 0', { default: 0 }),
   param('times', quantity('times', u32), 'the decrease of the hold count; 0 releases the lock fully', { default: 1 }),
   UNUSED,
+);
+export const REVOKE_PARAMS = params(
+  LOCK,
+  param('after_ms', quantity('after_ms', u32), 'the time until the revocation'),
+  param('ignore_delay', flag, 'also end the lock delays of current and earlier holders', { default: false, since: 11 }),
 );
 export const CONVERT_PARAMS = params(OWNER, LOCK, MODE, WAIT, BIRTH);
 
@@ -321,11 +330,12 @@ export const LOCK_SERVICE = {
     'lock.revoke': command(35, {
       since: 1,
       needs: OPERATE_ACCESS,
-      argument: params(LOCK, param('after_ms', quantity('after_ms', u32), 'the time until the revocation')),
+      argument: REVOKE_PARAMS,
       result: tuple(named('token or 0', u53), countField('holders')),
       description:
-        'Takes a lock away from all its holders, and notifies them through `lock.news`. If `after_ms` is 0, the revocation is immediate and the result has the revoked fencing token. Otherwise the holders are asked to release the lock within `after_ms`. A minimum hold also ends after `after_ms`, and so does a lock delay.',
-      text: ({ lock, after_ms }) => `revoke ${lock}${formatMsFlag('after', after_ms)}`,
+        'Takes a lock away from all its holders, and notifies them through `lock.news`. If `after_ms` is 0, the revocation is immediate and the result has the revoked fencing token. Otherwise the holders are asked to release the lock within `after_ms`. A minimum hold also ends after `after_ms`. The lock then stays unavailable for the lock delay of each revoked hold. With `ignore_delay`, or until all nodes run 0.11.0, lock delays end after `after_ms` too.',
+      text: ({ lock, after_ms, ignore_delay }) =>
+        `revoke ${lock}${formatMsFlag('after', after_ms)}${ignore_delay ? ' --ignore-delay' : ''}`,
     }),
     'lease.acquire': command(58, {
       lasting: ['wait', 'hold'],

@@ -1,6 +1,6 @@
 /** A generated argument rarely names a lease that exists, so this test acquires and renews leases between steps. */
 import { expect } from 'chai';
-import { RULES_V9, RULES_V10 } from '../../../node/engine/rules.js';
+import { RULES_V9, RULES_V10, RULES_V11 } from '../../../node/engine/rules.js';
 import { NEWEST_ENTRY_VERSION } from '../../../node/raft/entry-batch.js';
 import { decode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../../protocol/schema/operations.js';
@@ -48,6 +48,8 @@ describe('a replica that is rebuilt while leases are held, awaited and revoked',
       const [number = 0] = send('lease.acquire', lease) ?? [];
       if (min_hold_ms > 0) send('lock.acquire', [1, [['m', mode]], wait_ms, 100, 50, 0, '', min_hold_ms]);
       if (random.chance(0.3)) send('lock.revoke', ['k', random.below(3) * 300]);
+      if (min_hold_ms > 0 && pair.rulesVersion >= RULES_V11 && round % 3 === 0)
+        send('lock.revoke', ['m', round % 2 === 0 ? 0 : 40, round % 4 < 2]);
       pair.restartRebuiltReplica(random.chance(0.7));
       workload.step();
       if (send('lease.renew', ['k', id, number])) counts.renewed++;

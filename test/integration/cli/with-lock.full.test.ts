@@ -108,7 +108,7 @@ describe('concord with-lock', () => {
     const trap = `trap "touch '${file('term')}'; exit 0" TERM;`;
     const { ended } = startWithLock('three', '--', 'sh', '-c', longRunningScript('revoked', note + trap));
     await until('it runs', () => exists('revoked'));
-    await cluster.command('lock.revoke', ['three', 0]);
+    await cluster.command('lock.revoke', ['three', 0, true]);
     const { code, err } = await ended;
     expect(code).to.equal(1);
     // The program's children are terminated too, which the shell may report first.

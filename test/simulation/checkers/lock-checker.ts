@@ -4,7 +4,7 @@
  */
 
 import { readArgument } from '../../../node/engine/fast-codec.js';
-import { RULES_V7 } from '../../../node/engine/rules.js';
+import { RULES_V7, RULES_V11 } from '../../../node/engine/rules.js';
 import type { LogPosition, Outcome } from '../../../node/engine/service.js';
 import type { Table } from '../../../node/engine/tables/table.js';
 import type { Tables } from '../../../node/engine/tables/tables.js';
@@ -21,7 +21,7 @@ import { LockTables } from '../../../node/services/locks/state.js';
 import type { SessionService } from '../../../node/services/sessions/sessions.js';
 import type { ApplyResult, GroupMachine } from '../../../node/state-machine/group-machine.js';
 import { OPERATIONS } from '../../../protocol/schema/operations.js';
-import { LEASE_SESSION } from '../../../protocol/schema/services/locks.js';
+import { LEASE_SESSION, LOCK_EVENT_KINDS } from '../../../protocol/schema/services/locks.js';
 import { InvariantViolation } from './invariant-violation.js';
 import type { LaneCommand } from './lane-model.js';
 import { type CheckedPosition, MinHoldChecker } from './min-hold-checker.js';
@@ -68,19 +68,25 @@ export class LockChecker {
   readonly #state: LockTables;
   readonly #minHolds: MinHoldChecker;
   /** The table of events that notify sessions of changes to their holds. */
-  readonly #lockEventTable: Table<readonly [number, number], { readonly owner: number; readonly lock: string }>;
+  readonly #lockEventTable: Table<
+    readonly [number, number],
+    { readonly kind: number; readonly owner: number; readonly lock: string }
+  >;
+  readonly #seenEvents = new WeakSet<object>();
   /** Requests to convert a held lock to a stronger mode. They take priority over all other waiters. */
   readonly #conversions = new WeakSet<RequestItem>();
   #previousSnapshot: LockSnapshot = { holdsByLock: new Map(), requests: [], birthIndexByOwner: new Map() };
   /** The last fencing token of each lock. */
   readonly #lastTokens = new Map<string, number>();
   /**
-   * By lock name, the cluster time until which the lock must not be granted, because its holder died and had set a lock
-   * delay.
+   * By lock name, the cluster time until which the lock must not be granted, because its holder had set a lock
+   * delay, and died or was revoked.
    */
   readonly #lockDelayEnds = new Map<string, number>();
-  /** The end of each revoked hold's grace period, which also ends its lock delay. */
+  /** The end of each revoked hold's grace period, if that also ends its lock delay. */
   readonly #graceEnds = new WeakMap<HoldRecord, number>();
+  /** True if the entry being checked began under rules in which a revocation respects the lock delay. */
+  #revocationRespectsDelay = false;
 
   constructor(tables: Tables, machine: GroupMachine, sessions: SessionService) {
     this.#machine = machine;
@@ -122,6 +128,7 @@ export class LockChecker {
     this.#checkExpiryEvents(current, at);
     this.#recordDelays(ended, at);
     this.#previousSnapshot = current;
+    this.#revocationRespectsDelay = this.#machine.rules.version >= RULES_V11;
   }
 
   /** A lease that replaces a hold of the commanding session is no new grant, so it counts as that earlier hold. */
@@ -140,9 +147,11 @@ export class LockChecker {
     if (operation !== OPERATIONS['lock.revoke'].number || !hasSucceeded) return;
     const argument = readArgument('lock.revoke', body);
     if (argument === undefined || this.#machine.rules.version < RULES_V7) return;
-    const { lock, after_ms } = argument;
+    const { lock, after_ms, ignore_delay } = argument;
+    if (this.#revocationRespectsDelay && !ignore_delay) return;
     this.#lockDelayEnds.set(lock, Math.min(this.#lockDelayEnds.get(lock) ?? 0, time + after_ms));
-    for (const hold of this.#state.locks.get(lock)?.holds ?? [])
+    const earlierHolds = [...(this.#previousSnapshot.holdsByLock.get(lock)?.values() ?? [])].map(({ hold }) => hold);
+    for (const hold of [...earlierHolds, ...(this.#state.locks.get(lock)?.holds ?? [])])
       this.#graceEnds.set(hold, Math.min(this.#graceEnds.get(hold) ?? Number.POSITIVE_INFINITY, time + after_ms));
   }
 
@@ -162,7 +171,7 @@ export class LockChecker {
       const remaining_ms = (this.#lockDelayEnds.get(name) ?? 0) - time;
       if (remaining_ms > 0 && before?.get(owner)?.hold !== hold)
         throw new InvariantViolation(
-          `${description} ${remaining_ms} ms before the end of the lock delay that its dead holder had set`,
+          `${description} ${remaining_ms} ms before the end of the lock delay that its lost holder had set`,
         );
     }
   }
@@ -317,14 +326,30 @@ export class LockChecker {
   }
 
   #recordDelays(ended: readonly number[], { time }: LogPosition): void {
+    const revoked = this.#takeRevokedHolds();
     for (const [name, holds] of this.#previousSnapshot.holdsByLock) {
       for (const { hold, expiresAt } of holds.values()) {
         const { owner, delay_ms } = hold;
-        if (!ended.includes(owner.session) || delay_ms === 0 || (expiresAt > 0 && expiresAt <= time)) continue;
+        const hasDied = ended.includes(owner.session) && !(expiresAt > 0 && expiresAt <= time);
+        const isRevoked = this.#revocationRespectsDelay && revoked.has(`${ownerNameOf(owner)} ${name}`);
+        if (delay_ms === 0 || !(hasDied || isRevoked)) continue;
         const end = Math.min(time + delay_ms, this.#graceEnds.get(hold) ?? Number.POSITIVE_INFINITY);
         this.#lockDelayEnds.set(name, Math.max(this.#lockDelayEnds.get(name) ?? 0, end));
+        if (isRevoked && end > Math.max(time, this.#state.locks.get(name)?.blockedUntil ?? 0))
+          throw new InvariantViolation(`${name} was revoked from ${ownerNameOf(owner)} without its lock delay`);
       }
     }
+  }
+
+  /** Returns 'session/owner lock' for each hold whose revocation event is new in this entry. */
+  #takeRevokedHolds(): Set<string> {
+    const revoked = new Set<string>();
+    for (const [[session], event] of this.#lockEventTable.scan()) {
+      if (event.kind !== LOCK_EVENT_KINDS.revoked || this.#seenEvents.has(event)) continue;
+      this.#seenEvents.add(event);
+      revoked.add(`${session}/${event.owner} ${event.lock}`);
+    }
+    return revoked;
   }
 }
 

@@ -21,6 +21,7 @@ import {
   type LockMode,
   lockModeName,
   RELEASE_PARAMS,
+  REVOKE_PARAMS,
 } from '../../../protocol/schema/services/locks.js';
 import { commandEnvelope, responseOf, TestReplica } from './test-replica.js';
 
@@ -198,8 +199,8 @@ export class LockSession {
     return this.run('lock.convert', [owner, lock, mode, wait, birth]);
   }
 
-  revoke(lock: string, after = 0): CommandHandle {
-    return this.run('lock.revoke', [lock, after]);
+  revoke(lock: string, after = 0, { ignoreDelay = false } = {}): CommandHandle {
+    return this.run('lock.revoke', REVOKE_PARAMS.toTuple({ lock, after_ms: after, ignore_delay: ignoreDelay }));
   }
 
   pollEvents(confirmed = 0, wait = 0): CommandHandle {

@@ -13,6 +13,8 @@ export interface ModelHold {
   isUsed: boolean;
   /** The end of a revocation's grace period, or Infinity. */
   graceEnd: number;
+  /** The time at which a revocation ends the lock delay, or Infinity. */
+  delayCutoff: number;
 }
 
 export interface ModelRequestedLock {

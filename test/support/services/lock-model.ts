@@ -3,7 +3,7 @@
  * results.
  */
 
-import { RULES_V10 } from '../../../node/engine/rules.js';
+import { RULES_V10, RULES_V11 } from '../../../node/engine/rules.js';
 import {
   type AcquireArguments,
   compareOwners,
@@ -26,6 +26,7 @@ export class LockModel {
   /** From `RULES_V10` on: the rest of each lock's minimum holds. Its end is a cluster time that downtime lowers. */
   readonly #minHoldByLock = new Map<string, { end: number; mode: number }>();
   readonly #countsDowntime: boolean;
+  readonly #revokeRespectsDelay: boolean;
   readonly birthByOwner = new Map<string, number>();
   /** Lock events by session ID, each as [kind, owner, lock, token, ms]. */
   readonly eventsBySession = new Map<number, unknown[][]>();
@@ -35,6 +36,7 @@ export class LockModel {
 
   constructor(rulesVersion: number) {
     this.#countsDowntime = rulesVersion >= RULES_V10;
+    this.#revokeRespectsDelay = rulesVersion >= RULES_V11;
   }
 
   /** Must be called before the entry that logs the downtime begins. */
@@ -145,10 +147,11 @@ export class LockModel {
     return [hold.mode, hold.count, held];
   }
 
-  revoke(lock: string, after: number): unknown {
+  revoke(lock: string, after: number, ignoreDelay: boolean): unknown {
+    const endsDelay = ignoreDelay || !this.#revokeRespectsDelay;
     const holds = this.holds.filter((hold) => hold.lock === lock).sort((a, b) => compareOwners(a.ownerKey, b.ownerKey));
     const token = this.tokenByLock.get(lock);
-    if ((this.delayEndByLock.get(lock) ?? 0) > this.time + after) {
+    if (endsDelay && (this.delayEndByLock.get(lock) ?? 0) > this.time + after) {
       if (after === 0 && token !== this.index) this.delayEndByLock.delete(lock);
       else this.delayEndByLock.set(lock, this.time + Math.max(1, after));
     }
@@ -158,6 +161,7 @@ export class LockModel {
     for (const hold of holds) {
       hold.minHoldEnd = Math.min(hold.minHoldEnd, this.time + after);
       hold.graceEnd = Math.min(hold.graceEnd, this.time + after);
+      if (endsDelay) hold.delayCutoff = Math.min(hold.delayCutoff, this.time + after);
       if (after === 0) this.#evictHolder(hold, 2);
       else {
         if (hold.end === 0 || hold.end > this.time + after)
@@ -180,7 +184,7 @@ export class LockModel {
       this.eventsBySession.delete(session);
       for (const hold of this.holds.filter(({ ownerKey }) => sessionOf(ownerKey) === session)) {
         this.#endHold(hold);
-        if (hold.delay > 0) this.#setLockDelay(hold.lock, Math.min(this.time + hold.delay, hold.graceEnd));
+        if (hold.delay > 0) this.#setLockDelay(hold.lock, Math.min(this.time + hold.delay, hold.delayCutoff));
       }
     }
     this.#grantWaiters();
@@ -272,7 +276,15 @@ export class LockModel {
       if (hold === undefined) {
         const end = hold_ms > 0 ? this.time + hold_ms : 0;
         if (!this.holds.some((candidate) => candidate.lock === lock)) this.tokenByLock.set(lock, this.index);
-        const limits = { end, revoked: false, delay, minHoldEnd, isUsed: false, graceEnd: Infinity };
+        const limits = {
+          end,
+          revoked: false,
+          delay,
+          minHoldEnd,
+          isUsed: false,
+          graceEnd: Infinity,
+          delayCutoff: Infinity,
+        };
         this.holds.push({ lock, ownerKey, mode, count: 1, grantedAt: this.time, ...limits });
       } else {
         if (!request.convert) hold.count++;
@@ -300,6 +312,8 @@ export class LockModel {
   #evictHolder(hold: ModelHold, kind: number): void {
     this.#emitEvent(hold, kind, this.time - hold.grantedAt);
     this.#endHold(hold);
+    const delayEnd = Math.min(this.time + hold.delay, hold.delayCutoff);
+    if (kind === 2 && delayEnd > this.time) this.#setLockDelay(hold.lock, delayEnd);
   }
 
   #emitEvent({ ownerKey, lock }: ModelHold, kind: number, ms: number): void {

@@ -91,7 +91,7 @@ export function createWithLockCommand(): Command {
     )
     .option(
       '--delay <time>',
-      'how long the lock stays unavailable to others if with-lock dies or is cut off (default: just over --kill-after)',
+      'how long the lock stays unavailable to others if it is revoked, or with-lock dies or is cut off (default: just over --kill-after)',
       parseDurationOption,
     )
     .option(

@@ -10,6 +10,7 @@ import {
   LOCK_MODES,
   RELEASE_PARAMS,
   RELEASE_RESULT,
+  REVOKE_PARAMS,
 } from '../../../../protocol/schema/services/locks.js';
 import { type CommandCall, type CommandOutcome, outcomeOf, runAsOutcome } from '../../../connection/command-call.js';
 import { formatDuration, pluralize } from '../../../format/format.js';
@@ -48,7 +49,7 @@ const ACQUIRE_FLAGS = [
   {
     name: 'delay',
     kind: 'duration',
-    help: 'if this session expires, keep the lock unavailable for this long (default: 0)',
+    help: 'if this session expires or the lock is revoked, keep the lock unavailable for this long (default: 0)',
   },
   {
     name: 'min-hold',
@@ -249,7 +250,7 @@ export const LOCK_COMMANDS = {
     },
     successText({ lock, mode, queue, lastToken, delay }) {
       if (mode === null && delay !== null)
-        return advice`lock ${lock} is not held, but an earlier holder keeps it unavailable for ${formatDuration(delay)}: ${suggest(`revoke ${formatValue(lock)}`)} frees it`;
+        return advice`lock ${lock} is not held, but an earlier holder keeps it unavailable for ${formatDuration(delay)}: ${suggest(`revoke ${formatValue(lock)} --ignore-delay`)} frees it`;
       if (mode === null) return advice`lock ${lock} is not held: ${suggest(`acquire ${formatValue(lock)}`)} takes it`;
       const wait = queue.length === 0 ? '' : `, and has ${pluralize(queue.length, 'waiter')}`;
       return `${lock} is held in ${LOCK_MODE_WORDS[mode]} mode with token ${lastToken}${wait}`;
@@ -297,26 +298,33 @@ export const LOCK_COMMANDS = {
         kind: 'duration',
         help: 'ask the holders to release the lock, and revoke it only after this grace period (default: 0)',
       },
+      {
+        name: 'ignore-delay',
+        kind: 'switch',
+        help: 'also end the lock delay, so that the next holder can start while a revoked holder still runs',
+      },
     ],
     supportsFence: true,
     effect: 'destroys',
     returns: '{lock, burnt, holders}',
     help: 'forcibly take a lock from its holders',
     details:
-      'The holders are notified immediately, and those of HTTP leases at their next renewal. With --after, a lock that is released within the grace period is not revoked. Leases, a lock delay and a minimum hold end too.\n`burnt`: the fencing token that is now invalid; null if the lock was not held, or if --after defers the revocation.\n`holders`: the number of holders of the lock.',
-    examples: ['revoke build --yes', 'revoke build --after 10s --yes'],
+      'The holders are notified immediately, and those of HTTP leases at their next renewal. With --after, a lock that is released within the grace period is not revoked. Leases and a minimum hold end too.\nA revoked lock stays unavailable for its lock delay (`acquire --delay`; `with-lock` sets one), so that its holder can stop. A lock delay that has already begun continues. `lock` shows the remaining time.\n`burnt`: the fencing token that is now invalid; null if the lock was not held, or if --after defers the revocation.\n`holders`: the number of holders of the lock.',
+    examples: ['revoke build --yes', 'revoke build --after 10s --yes', 'revoke build --ignore-delay --yes'],
     format: 'record',
-    async run({ arguments: { lock }, flags: { after = 0 } }, call) {
+    async run({ arguments: { lock }, flags: { after = 0, 'ignore-delay': ignore_delay = false } }, call) {
       const cluster = await call.cluster();
-      const receipt = await cluster.command('lock.revoke', [lock, after], call.callOptions(call.node));
+      const argument = REVOKE_PARAMS.toTuple({ lock, after_ms: after, ignore_delay });
+      const receipt = await cluster.command('lock.revoke', argument, call.callOptions(call.node));
       const [burnt, holders] = receipt.value;
       return outcomeOf(receipt, { lock, burnt: burnt || null, holders });
     },
-    successText({ lock, holders }, { flags: { after } }) {
-      if (holders === 0) return `lock ${lock} was not held`;
+    successText({ lock, holders }, { flags: { after, 'ignore-delay': ignoresDelay } }) {
+      const delayNote = ignoresDelay ? '' : '; a lock delay, if any, still applies';
+      if (holders === 0) return `lock ${lock} was not held${delayNote}`;
       return after
         ? `asked the holders to release ${lock}; it will be revoked in ${formatDuration(after)}`
-        : `revoked ${lock}`;
+        : `revoked ${lock}${delayNote}`;
     },
   }),
   fence: defineCommand({

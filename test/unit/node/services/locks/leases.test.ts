@@ -1,7 +1,7 @@
 /** Tests leases, which are lock holds without a session, and the revocation of leases and lock delays. */
 
 import { expect } from 'chai';
-import { RULES_V6 } from '../../../../../node/engine/rules.js';
+import { RULES_V6, RULES_V10 } from '../../../../../node/engine/rules.js';
 import { LEASE_ACQUIRE_PARAMS, LOCK_MODES } from '../../../../../protocol/schema/services/locks.js';
 import {
   type CommandHandle,
@@ -165,12 +165,66 @@ describe('lock leases', () => {
       expect(renew(session, leases[39] as CommandHandle, '39').message).to.contain('is being revoked');
     });
 
-    it('ends a lock delay, and grants the lock to its waiter', () => {
-      a.acquire('k', { delay: 3_600_000 });
-      group.expire(a);
-      c.acquire('k', { wait: 5000 });
+    function expectBlockedFor(ms: number): void {
+      group.wait(ms - 1);
+      expect(c.acquire('k').status).to.equal('WOULD_BLOCK');
+      group.wait(1);
+      expect(group.findLock('k')).to.equal(null);
+    }
+
+    for (const after of [0, 500])
+      it(`starts the holder's lock delay after a grace period of ${after} ms`, () => {
+        a.acquire('k', { delay: 700 });
+        b.revoke('k', after);
+        if (after > 0) group.wait(after);
+        expectBlockedFor(700);
+      });
+
+    it('leaves a lock delay that has begun', () => {
+      a.acquire('k', { delay: 700 });
       b.revoke('k');
-      expect(holders()).to.deep.equal([`${c.session}/1 x`]);
+      b.revoke('k');
+      expectBlockedFor(700);
+    });
+
+    it('starts no lock delay if the holder releases the lock within the grace period', () => {
+      a.acquire('k', { delay: 700 });
+      b.revoke('k', 500);
+      a.release('k');
+      expect(group.findLock('k')).to.equal(null);
+    });
+
+    it('keeps the lock delay until the end of an earlier grace period with `ignore_delay`', () => {
+      a.acquire('k', { delay: 700 });
+      b.revoke('k', 500, { ignoreDelay: true });
+      b.revoke('k');
+      expectBlockedFor(500);
+    });
+
+    for (const ignoreDelay of [false, true])
+      it(`applies \`ignore_delay\` = ${ignoreDelay} to the holders that only later entries reach`, () => {
+        const busy = new LockGroup({}, { work_rows_max: 4 });
+        const session = busy.openSession();
+        for (let owner = 1; owner <= 40; owner++) session.acquire('k:s', { owner, delay: owner < 40 ? 0 : 3_600_000 });
+        session.revoke('k', 0, { ignoreDelay });
+        for (let i = 0; i < 100; i++) busy.wait(1);
+        expect(busy.findLock('k')?.holders).to.deep.equal(ignoreDelay ? undefined : []);
+      });
+
+    for (const holder of ['alive', 'expired'])
+      it(`grants the lock to its waiter with \`ignore_delay\`, if the holder with the lock delay is ${holder}`, () => {
+        a.acquire('k', { delay: 3_600_000 });
+        if (holder === 'expired') group.expire(a);
+        c.acquire('k', { wait: 5000 });
+        b.revoke('k', 0, { ignoreDelay: true });
+        expect(holders()).to.deep.equal([`${c.session}/1 x`]);
+      });
+
+    it('ends a lock delay in a log of release 0.10.0', () => {
+      const old = createThreeSessions(RULES_V10);
+      old.a.acquire('k', { delay: 3_600_000 });
+      old.b.revoke('k');
+      expect(old.group.findLock('k')).to.equal(null);
     });
 
     it('leaves a lock delay in a log of release 0.5.0', () => {
@@ -182,15 +236,12 @@ describe('lock leases', () => {
     });
 
     for (const order of ['before', 'after'])
-      it(`ends a lock delay with the grace period if the holder's session ends ${order} the revocation`, () => {
+      it(`ends a lock delay with the grace period of \`ignore_delay\` if the holder's session ends ${order} the revocation`, () => {
         a.acquire('k', { delay: 3_600_000, hold: 400 });
         if (order === 'before') group.expire(a);
-        b.revoke('k', 500);
+        b.revoke('k', 500, { ignoreDelay: true });
         if (order === 'after') group.expire(a);
-        group.wait(499);
-        expect(c.acquire('k').status).to.equal('WOULD_BLOCK');
-        group.wait(1);
-        expect(group.findLock('k')).to.equal(null);
+        expectBlockedFor(500);
       });
   });
 });

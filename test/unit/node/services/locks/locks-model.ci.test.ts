@@ -36,7 +36,7 @@ type LockStep =
       readonly stale: boolean;
       readonly unused: boolean;
     }
-  | { readonly do: 'revoke'; readonly lock: string; readonly after: number }
+  | { readonly do: 'revoke'; readonly lock: string; readonly after: number; readonly ignoreDelay: boolean }
   | { readonly do: 'cancel'; readonly which: number }
   | { readonly do: 'end'; readonly parties: number[] }
   | { readonly do: 'outage'; readonly ms: number }
@@ -80,7 +80,12 @@ const anyLockStep: fc.Arbitrary<LockStep> = fc.oneof(
   },
   {
     weight: 1,
-    arbitrary: fc.record({ do: fc.constant('revoke' as const), lock: anyLockName, after: fc.constantFrom(0, 4) }),
+    arbitrary: fc.record({
+      do: fc.constant('revoke' as const),
+      lock: anyLockName,
+      after: fc.constantFrom(0, 4),
+      ignoreDelay: fc.boolean(),
+    }),
   },
   { weight: 1, arbitrary: fc.record({ do: fc.constant('cancel' as const), which: fc.nat(5) }) },
   {
@@ -176,8 +181,8 @@ class ServiceAndModel {
         break;
       }
       case 'revoke':
-        expect(this.#sessionAt(0).revoke(step.lock, step.after).status).to.deep.equal(
-          model.revoke(step.lock, step.after),
+        expect(this.#sessionAt(0).revoke(step.lock, step.after, step).status).to.deep.equal(
+          model.revoke(step.lock, step.after, step.ignoreDelay),
         );
         break;
       case 'cancel': {

@@ -331,9 +331,11 @@ describe('`revoke` command', () => {
     expect(cluster.requests).to.deep.equal([]);
     expect(await runForResult(context, 'revoke build --yes')).to.deep.equal({ lock: 'build', burnt: 118, holders: 1 });
     await runForResult(context, 'revoke build --after 10s --yes');
+    await runForResult(context, 'revoke build --ignore-delay --yes');
     expect(cluster.requests.map(({ argument }) => argument)).to.deep.equal([
       ['build', 0],
       ['build', 10_000],
+      ['build', 0, true],
     ]);
     const free = createCommandContext(new FakeCluster({ 'lock.revoke': [0, 0] }));
     expect(await runForResult(free, 'revoke build --yes')).to.deep.equal({ lock: 'build', burnt: null, holders: 0 });
