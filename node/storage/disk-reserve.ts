@@ -277,6 +277,11 @@ export class DiskReserve {
     return this.#pendingBytes > Math.max(SMALL_TRANSACTION_BYTES, this.#checkpointSpaceBytes / 3);
   }
 
+  /** True if the node is overrun, but a running checkpoint is about to change that. */
+  get isDraining(): boolean {
+    return this.isOverrun && this.#host.isCheckpointing();
+  }
+
   /**
    * True if checkpoints must catch up before more commands are admitted. Until its checkpoint is flushed, data is in
    * both the log and the state store. Each other leader may have admitted as much as this node, without its knowledge.

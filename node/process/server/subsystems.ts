@@ -295,7 +295,7 @@ export class Subsystems {
       rowsAfter: (group, key) => rowsAfter(store, spaceOf(group), key),
       onWaitsDropped: (replica, clients) => this.redirects.announceDroppedWaits(replica, clients),
       onUsersChanged: (users) => recheckConnections(this, users),
-      isAheadOfDisk: (replica) => this.stateStorage.isAheadOfDisk(replica),
+      applyBudgetOf: (replica) => this.stateStorage.applyBudgetOf(replica),
       mayHoldKeepalive: (session, user) => this.network.clients.mayHoldKeepalive(session, user),
       audit: this.audit,
       onScheduleProblem: (fields) => this.handlers.event('schedule problem', fields),

@@ -230,7 +230,10 @@ export class PressureController {
   #levelOf(replica: Replica): number {
     if (!this.#host.lacksSpace(replica)) return PRESSURE.none;
     const { self } = this.#groups.multiRaft;
-    const peers = this.#host.connectedPeers();
+    const { commit } = replica.raft;
+    const matchIndexes = replica.raft.matchIndexes();
+    // A lagging follower's report omits the entries that it lacks, so it would let the others be overrun.
+    const peers = this.#host.connectedPeers().filter((id) => (matchIndexes[id] ?? commit) >= commit);
     const hasQuorumAt = (level: number) =>
       replica.raft.isQuorum(
         (id) => id === self || (peers.includes(id) && this.#host.gossip().pressureOf(id).level <= level),

@@ -253,17 +253,21 @@ export class StateStorage {
   }
 
   /**
-   * True if a shard must wait for a checkpoint before it applies more entries. Even a deletion copies the pages that it
-   * changes, so a purge that outran the checkpoints would end in a transaction that never fits.
+   * Returns how many bytes of entries a replica can apply now, or 0 if it must wait for a checkpoint. A follower that
+   * catches up would otherwise build a transaction that never fits. So would a purge, because even a deletion copies
+   * the pages that it changes.
    */
-  isAheadOfDisk(replica: Replica): boolean {
+  applyBudgetOf(replica: Replica): number {
     const { checkpointBytesMax } = this.reserve;
-    if (checkpointBytesMax > this.budgets.memory_budget || replica === this.#groups.coordination) return false;
-    if (replica.machine.dirtyBytes <= checkpointBytesMax) return false;
+    if (checkpointBytesMax > this.budgets.memory_budget || replica === this.#groups.coordination)
+      return Number.POSITIVE_INFINITY;
+    const leftBytes = checkpointBytesMax - replica.machine.dirtyBytes;
+    if (leftBytes > 0) return leftBytes;
     // If no checkpoint can run, only further entries can help, by deleting the rows that do not fit.
-    if (this.#isWriteBlocked || !this.checkpoints.hasSpaceFor(replica)) return false;
+    const isBlocked = !this.checkpoints.isRunning && !this.checkpoints.hasSpaceFor(replica);
+    if (this.#isWriteBlocked || isBlocked) return Number.POSITIVE_INFINITY;
     if (!this.reserve.hasBacklog) this.reserve.measureSoon();
-    return true;
+    return 0;
   }
 
   /** Returns how long a member has been under repair, judging by its queries for terms; 0 if it is not. */

@@ -121,7 +121,7 @@ export class DiskSpaceGuard {
   shouldIgnore(message: WireMessage): boolean {
     if (KINDS_REQUIRING_WRITES.has(message.kind) && this.isFull) return true;
     if (message.kind !== 'append') return false;
-    if (this.#awaitsSnapshot(message)) return true;
+    if (this.#awaitsSnapshot(message) || this.#awaitsCheckpoint(message)) return true;
     const isPaused = this.#shouldPause(message);
     if (isPaused) this.#pausedShards.add(message.group);
     else if (message.runs.length > 0) this.#pausedShards.delete(message.group);
@@ -143,6 +143,14 @@ export class DiskSpaceGuard {
   }
 
   /**
+   * A leader with a larger disk admits entries faster than this node can checkpoint them. Waiting slows the leader down
+   * even if the shard needs this node for a majority. It cannot last, because the checkpoint needs no further entry.
+   */
+  #awaitsCheckpoint({ group, runs: batches }: MessageOf<'append'>): boolean {
+    return batches.length > 0 && group !== COORDINATION_GROUP && this.#reserve.isDraining;
+  }
+
+  /**
    * A majority with space accepts more data than this node can store. If that majority then runs out of space too, the
    * entries that it has committed in the meantime still do not fit. They are accepted only if the shard needs this node
    * for a majority. The coordination group is never paused: its entries are small, and they free chunks.
@@ -153,10 +161,11 @@ export class DiskSpaceGuard {
     if (raft === undefined || group === COORDINATION_GROUP) return false;
     const isQuorum = (peers: readonly string[]) => raft.isQuorum((id) => peers.includes(id));
     if (isQuorum(this.#gossip().peersWithSpace())) return true;
-    const isFarBehind =
-      commit > raft.log.last && batches.reduce((sum, { length }) => sum + length, 0) > CATCH_UP_BYTES_MAX;
+    const bytes = batches.reduce((sum, { length }) => sum + length, 0);
+    const isFarBehind = commit > raft.log.last && bytes > CATCH_UP_BYTES_MAX;
     // A follower that finishing jobs have overdrawn must continue, because the next entries drop history.
-    const cannotCatchUp = this.#pausedShards.has(group) ? isOverdrawn : this.#reserve.isExhausted;
+    const lacksSpace = this.#pausedShards.has(group) ? isOverdrawn : this.#reserve.isExhausted;
+    const cannotCatchUp = lacksSpace || !this.#reserve.canStore(bytes);
     return cannotCatchUp && isFarBehind && isQuorum(this.#connectedPeers());
   }
 

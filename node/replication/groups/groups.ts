@@ -67,8 +67,8 @@ export interface GroupsHost
   isPeerBehind?(peer: NodeId): boolean;
   /** True if the member is slow or drained. Default: false. */
   isAvoided?(member: NodeId): boolean;
-  /** True if the replica's next checkpoint must not grow, because it would not fit on the disk. */
-  isAheadOfDisk?(replica: Replica): boolean;
+  /** Returns the bytes of entries that the replica can apply so that its next checkpoint fits. Default: Infinity. */
+  applyBudgetOf?(replica: Replica): number;
 }
 
 export interface RoleChange {
@@ -300,12 +300,11 @@ export class Groups {
       const { replica } = hosted;
       const { applied: appliedBefore, suspended: wasSuspended } = replica;
       // No checkpoint can begin while a replica replays, so waiting for one would never end.
-      const mustDefer =
-        appliedBefore < replica.raft.commit &&
-        !replica.suspended &&
-        (this.#dirtyLimit.isExceededBy(replica) || this.#host.isAheadOfDisk?.(replica));
+      const canDefer = appliedBefore < replica.raft.commit && !replica.suspended;
+      const budgetBytes = canDefer ? this.#applyBudgetOf(replica) : Number.POSITIVE_INFINITY;
+      const mustDefer = budgetBytes === 0;
       if (mustDefer) replica.deferApply();
-      const hasBacklog = !mustDefer && replica.apply(deadline);
+      const hasBacklog = !mustDefer && replica.apply(deadline, budgetBytes);
       const hasApplied = replica.applied !== appliedBefore;
       if (hasApplied) hosted.hasOverrun = replica.hasCaughtUp && this.#host.now() >= deadline;
       if (hasApplied ? hasBacklog || hosted.hasOverrun : hasBacklog && wasSuspended) advanced.push(hosted);
@@ -319,6 +318,11 @@ export class Groups {
     for (const hosted of advanced) if (this.#busyReplicas.delete(hosted)) this.#busyReplicas.add(hosted);
     this.#logCache.trim(() => this.#groupsIdleFirst());
     return hasMore;
+  }
+
+  #applyBudgetOf(replica: Replica): number {
+    if (this.#dirtyLimit.isExceededBy(replica)) return 0;
+    return this.#host.applyBudgetOf?.(replica) ?? Number.POSITIVE_INFINITY;
   }
 
   /** Proposes the queued commands, and the entries of leader tasks that are due. */

@@ -510,17 +510,21 @@ export class Replica {
     return isPostponed;
   }
 
-  /** Applies committed entries, and starts none after the monotonic time `until`. Returns true if more remain. */
-  apply(until: number): boolean {
+  /**
+   * Applies committed entries, and starts none after the monotonic time `until`, or once their sizes add up to
+   * `budgetBytes`. Returns true if more remain.
+   */
+  apply(until: number, budgetBytes = Number.POSITIVE_INFINITY): boolean {
     if (this.#isLoadingState) {
       this.deferApply();
       return false;
     }
     let budget = APPLY_ENTRIES_MAX;
+    let leftBytes = budgetBytes;
     const now = this.#applied < this.#applyLimit() ? this.#host.now() : 0;
     if (now >= this.#pausedUntil) this.#pausedUntil = 0;
     let hasTime = now < until;
-    while (this.#canApply() && budget > 0 && hasTime) {
+    while (this.#canApply() && budget > 0 && leftBytes > 0 && hasTime) {
       const batch = this.raft.log.batchAt(this.#applied + 1);
       if (batch === undefined) break;
       if (batch.bytes === null) {
@@ -534,8 +538,9 @@ export class Replica {
         // Any entry can be slow, whatever its size, because it also runs the work that is due.
         hasTime &&= this.#host.now() < until;
         // The previous entry may have stopped or paused the replica.
-        if (hasTime && !this.#isLoadingState && this.#pausedUntil === 0)
-          this.#applyEntry(entry, { index, term, time, version }, now);
+        if (!hasTime || leftBytes <= 0 || this.#isLoadingState || this.#pausedUntil !== 0) return;
+        leftBytes -= entry.length;
+        this.#applyEntry(entry, { index, term, time, version }, now);
       });
       const count = this.#applied - from + 1;
       budget -= count;

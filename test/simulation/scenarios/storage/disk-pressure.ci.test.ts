@@ -1,64 +1,37 @@
 /** Tests that accepted jobs finish on full disks: history gives way first, and deliveries stop as the last resort. */
 
 import { expect } from 'chai';
-import type { Cluster } from '../../../../protocol/client/types.js';
 import type { ConcordError } from '../../../../protocol/errors.js';
 import type { ResultOf } from '../../../../protocol/schema/operations.js';
-import { shardOf } from '../../../../protocol/schema/shards.js';
-import { SimulatedCluster } from '../../cluster/cluster.js';
-import { makeLeader, waitForConvergence } from '../scenario-helpers.js';
+import {
+  DISK_BYTES,
+  expectResultsToReplaceOldest,
+  JOB_COUNT,
+  JOBS,
+  OTHER,
+  RESERVE_BYTES,
+  SMALL_FOLLOWER_DISKS,
+  startWithDisks,
+  VALUE,
+} from './disk-pressure-fixture.js';
 
-const DISK_BYTES = 8 << 20;
-const RESERVE_BYTES = DISK_BYTES / 4;
-const VALUE = Buffer.alloc(50_000, 1);
-const JOB_COUNT = 50;
-const [JOBS = '', OTHER = ''] = [0, 1].map((shard) => [...'abcdefgh'].find((name) => shardOf(name, 2) === shard));
+const SEED = 47;
 
+type Fixture = Awaited<ReturnType<typeof startWithDisks>>;
 type Job = ResultOf<'queue.work'>[number];
 
 describe('jobs on full disks', () => {
-  let cluster: SimulatedCluster;
-  let client: Cluster;
+  let cluster: Fixture['cluster'];
+  let client: Fixture['client'];
+  let fillOtherQueue: Fixture['fillOtherQueue'];
+  let drain: Fixture['drain'];
+  let completeAll: Fixture['completeAll'];
+  let countsOf: Fixture['countsOf'];
 
-  /** Starts a node for each disk size, and adds small jobs to the queue `JOBS`. */
   async function start(...sizes: readonly number[]): Promise<void> {
-    cluster = new SimulatedCluster(4, {
-      nodeIds: sizes.map((_, i) => `n${i + 1}`),
-      shards: 2,
-      segment_bytes: 16 << 20,
-    });
-    for (const [i, size] of sizes.entries()) {
-      const { faults } = cluster.disk(`n${i + 1}`);
-      faults.total_bytes = size;
-      faults.setFreeSpace(size);
-    }
-    cluster.start(...cluster.ids);
-    await makeLeader(cluster, 'n1', 'c', 's0', 's1');
-    client = await cluster.result(cluster.client('a'));
-    for (const name of [JOBS, OTHER]) await cluster.result(client.queue(name).settings({ keep_completed: 1000 }));
-    for (let n = 0; n < JOB_COUNT; n++) await cluster.result(client.queue(JOBS).enqueue(n));
+    ({ cluster, client, fillOtherQueue, drain, completeAll, countsOf } = await startWithDisks(SEED, sizes));
   }
 
-  async function fillOtherQueue(): Promise<void> {
-    const run = async (): Promise<never> => {
-      for (;;) await client.queue(OTHER).enqueue(VALUE);
-    };
-    expect(await cluster.result(run().catch(({ code }: ConcordError) => code))).to.equal('NO_SPACE');
-  }
-
-  /** Runs jobs until the queue delivers none, and returns their number. */
-  async function drain(queue: string, finish: (id: number, delivery: number) => Promise<unknown>): Promise<number> {
-    for (let count = 0; ; count++) {
-      const { value } = await cluster.result(client.command('queue.work', [[], 1, 3000, 0, false], { queue }));
-      const [job] = value;
-      if (job === undefined) return count;
-      await cluster.result(finish(job[0], job[2]));
-      await cluster.advance(20);
-    }
-  }
-
-  const completeAll = (queue: string, result: Buffer | null) =>
-    drain(queue, (id, delivery) => client.command('queue.finish', [id, delivery, result], { queue }));
   const failAll = () =>
     drain(JOBS, (id, delivery) =>
       client.command(
@@ -72,20 +45,13 @@ describe('jobs on full disks', () => {
         { queue: JOBS },
       ),
     );
-  const countsOf = (queue: string) => cluster.result(client.queue(queue).counts());
 
   for (const [disks, sizes] of Object.entries({
     'one disk': [DISK_BYTES],
-    'the disks of both followers': [1 << 30, DISK_BYTES, DISK_BYTES],
+    'the disks of both followers': SMALL_FOLLOWER_DISKS,
   }))
-    it(`stores large results in place of the oldest ones, on ${disks}`, async () => {
-      await start(...sizes);
-      await fillOtherQueue();
-      expect(await completeAll(JOBS, VALUE)).to.equal(JOB_COUNT);
-      expect((await countsOf(JOBS)).completed).to.be.below(JOB_COUNT / 2);
-      for (const id of cluster.ids) expect(cluster.disk(id).faults.free_bytes, id).to.be.above(RESERVE_BYTES / 4);
-      expect(await waitForConvergence(cluster)).to.equal(true);
-    });
+    it(`stores large results in place of the oldest ones, on ${disks}`, () =>
+      expectResultsToReplaceOldest(SEED, sizes));
 
   it('drops the chunked results of removed jobs, and keeps the retained jobs of other queues', async () => {
     await start(4 * DISK_BYTES);
