@@ -233,7 +233,7 @@ export interface Cluster extends AsyncDisposable {
    * Acquires the lock, calls `run`, and releases the lock even if `run` throws. Resolves with the result of `run`. A
    * list of up to 64 locks is acquired atomically: `run` receives the first, and `lock.context.held` has all. If any of
    * them is lost while `run` is running, `lock.signal` is aborted, and the call fails with LOCK_LOST after `run` has
-   * finished.
+   * finished. An outage of the cluster does not fail the call if `run` cannot have noticed the loss.
    *
    * If `cluster.close()` is called while `run` is running, `lock.release()` still frees the lock, and the call fails
    * with LOCK_LOST, whose `cause` is the error of `run`, if any. `hold_ms` still applies after `close()`, and so does

@@ -95,7 +95,10 @@ export class KeyLoader {
   /** Fails all calls, except those whose value is being stored: the client waits for that command. */
   close(): void {
     for (const [member, load] of this.#loadByMember)
-      if (load.stage !== 'storing') load.fail(member, abandonedQueryError('CLOSED', true));
+      if (load.stage !== 'storing') {
+        this.#connection.hasRefusedCall = true;
+        load.fail(member, abandonedQueryError('CLOSED', true));
+      }
   }
 
   /** Takes part in one load, until its outcome or until the call's timeout or cancellation. */

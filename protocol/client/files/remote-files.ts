@@ -102,6 +102,8 @@ export class RemoteFiles implements Files, ClientService {
       const reportProgress = (bytes: number) => onProgress?.({ bytes, total: totalBytes });
       const staged = await new FileUpload(nodes, callOptions, createFileHasher(), [], reportProgress).send(pieces);
       return await this.#catalog.commit(checkedWrite, staged, ifVersion);
+    } catch (error) {
+      throw this.#noteRefusal(error);
     } finally {
       peeked?.then(
         ({ pieces }) => pieces.close(),
@@ -143,6 +145,8 @@ export class RemoteFiles implements Files, ClientService {
       const found = write.description && (await this.#catalog.statInTurn(path, 0, options, write.callOptions));
       const previous = found?.description;
       return await this.#appender.append({ ...write, description: mergeDescription(options, previous) }, pieces);
+    } catch (error) {
+      throw this.#noteRefusal(error);
     } finally {
       close();
     }
@@ -276,6 +280,12 @@ export class RemoteFiles implements Files, ClientService {
 
   onClosing(): void {
     this.#lazyChunkClient?.close();
+  }
+
+  /** The chunk client has its own connections, so the main one does not see that `close` has ended an upload. */
+  #noteRefusal(error: unknown): unknown {
+    this.#connection.hasRefusedCall ||= error instanceof ConcordError && error.code === 'CLOSED';
+    return error;
   }
 
   get #chunkClient(): ChunkClient {

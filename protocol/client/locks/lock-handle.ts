@@ -83,6 +83,7 @@ export class LockHandle implements Lock, HoldHandle {
   }
 
   get state(): Lock['state'] {
+    this.holdState.markObserved();
     return this.holdState.state;
   }
 

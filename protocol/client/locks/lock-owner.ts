@@ -97,6 +97,9 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
 
   get held(): readonly LockHandle[] {
     this.checkAllExpiries();
+    // The list shows a loss by omitting the lock.
+    for (const handle of this.#sessionHolds.keptHandles.keys())
+      if (handle instanceof LockHandle && handle.context === this) handle.holdState.markObserved();
     return [...this.#handles];
   }
 

@@ -2,11 +2,12 @@
 
 import { ConcordError } from '../../errors.js';
 import { COORDINATION_DESTINATION } from '../../schema/routing.js';
-import { type LockModeNumber, lockModeName } from '../../schema/services/locks.js';
+import { type LockModeNumber, lockModeName, RELEASE_PARAMS } from '../../schema/services/locks.js';
 import { checkFunction, checkName, throwInvalid } from '../session/arguments.js';
 import { fullResponse } from '../session/calls/results.js';
 import type { ClientService, ClusterConnection } from '../session/connection.js';
 import { startDeadline } from '../session/deadlines.js';
+import { runInGuard } from '../session/guard-scope.js';
 import { registerListener } from '../session/listeners.js';
 import { withSurplus } from '../session/option-names.js';
 import type { CallOptions } from '../session/types.js';
@@ -80,7 +81,10 @@ export class LockService implements ClientService {
     if (locks.length > 1) first.holdState.abortWith(locks.slice(1).map(({ holdState }) => holdState));
     let result: T;
     try {
-      result = await run(first);
+      result = await runInGuard(
+        () => this.#abandon(locks),
+        () => run(first),
+      );
     } catch (error) {
       await this.#releaseAllAfterRun(locks, options, error);
       throw error;
@@ -163,6 +167,17 @@ export class LockService implements ClientService {
     return new ClientLockOwner(++this.#lastOwnerId, this.#sessionHolds, this.#activeOwners, isCandidate);
   }
 
+  /** Releases the locks of a function that will never end. Their signal stops any parallel branch of that function. */
+  #abandon(locks: readonly LockHandle[]): void {
+    for (const lock of locks.filter(({ isGuarding }) => isGuarding)) {
+      const isHeld = lock.state === 'held';
+      void this.endGuard(lock);
+      if (!isHeld) continue;
+      this.#sessionHolds.markLost([lock], 'its job has left the worker for a sleep, a backoff or its children');
+      void lock.sendRelease();
+    }
+  }
+
   /** Waits for every release, even if one lock was lost. @throws ConcordError LOCK_LOST */
   #releaseAllAfterRun(
     locks: readonly LockHandle[],
@@ -176,8 +191,15 @@ export class LockService implements ClientService {
   }
 
   #releaseAfterRun(lock: LockHandle, options: LockRequestOptions | undefined, cause: unknown): Promise<void> {
-    const released = this.endGuard(lock);
+    const released = this.#sessionHolds.isLossUnseen(lock) ? this.#confirmHeld(lock, options) : this.endGuard(lock);
     return released?.then(() => releaseAfterRun(lock, options, cause)) ?? releaseAfterRun(lock, options, cause);
+  }
+
+  /** If the cluster accepts the release with the lock's token, it has had the hold throughout the suspension. */
+  #confirmHeld(lock: LockHandle, options: LockRequestOptions | undefined): Promise<void> {
+    lock.isGuarding = false;
+    const argument = RELEASE_PARAMS.toTuple({ owner: lock.owner, lock: lock.name, token: lock.token });
+    return this.#sessionHolds.releaseIfStillHeld(lock, argument, options?.timeout_ms);
   }
 
   #onEvent(event: LockEvent): void {
@@ -207,6 +229,7 @@ export class LockService implements ClientService {
 
   /** Calls the listeners in a microtask, after the locks' signals are aborted, because they run application code. */
   #emit(event: LockEvent): void {
+    if (this.#listeners.size > 0) this.#sessionHolds.onLossShown();
     for (const listener of this.#listeners)
       queueMicrotask(() => {
         if (this.#listeners.has(listener)) listener(event);

@@ -52,6 +52,8 @@ export class SessionHolds {
   readonly #heldHandles = new Set<HoldHandle>();
   /** The lost handles whose holds the session can still have. Each is released after its function or its lock delay. */
   readonly keptHandles = new Map<HoldHandle, EndOfCode>();
+  /** The kept handles that only a suspension has marked lost, until the client shows the application any loss. */
+  readonly #suspendedHandles = new Set<HoldHandle>();
   readonly #deferredGrants: DeferredGrants;
 
   constructor(connection: ClusterConnection, listener: HoldListener) {
@@ -190,13 +192,50 @@ export class SessionHolds {
   onSessionSuspended(): void {
     const handles = [...this.#heldHandles];
     this.markLost(handles, 'the client could not renew its session in time, so the session may have expired');
+    const guarding = handles.filter(({ isGuarding }) => isGuarding);
+    for (const handle of guarding) this.#suspendedHandles.add(handle);
+    // Any observed handle counts for all, because a nested function can use the signal of an enclosing one.
+    for (const handle of guarding)
+      handle.holdState.whenObserved(() => this.#suspendedHandles.has(handle) && this.onLossShown());
     this.releaseLost(this.#keepGuarding(handles));
     this.#listener.onLost(handles);
+  }
+
+  /** Call if the application can have learned of a loss. */
+  onLossShown(): void {
+    this.#suspendedHandles.clear();
+  }
+
+  /** True if the session may still have the lost hold, and nothing can have told its function about the loss. */
+  isLossUnseen(handle: HoldHandle): boolean {
+    this.checkLease();
+    return this.#suspendedHandles.has(handle);
+  }
+
+  /** Releases a kept lock, and takes back its loss if the cluster accepts `argument`. Never rejects. */
+  async releaseIfStillHeld(
+    handle: HoldHandle,
+    argument: ArgumentOf<'lock.release'>,
+    timeout_ms?: number,
+  ): Promise<void> {
+    const onEnded = this.keptHandles.get(handle);
+    this.keptHandles.delete(handle);
+    this.#suspendedHandles.delete(handle);
+    try {
+      await this.runToCompletion('lock.release', argument, timeout_ms === undefined ? undefined : { timeout_ms }, noop);
+      handle.holdState.markReleased();
+    } catch (error) {
+      this.onLossShown();
+      // A conversion that was in flight has changed the token.
+      if (error instanceof ConcordError && error.code === 'STALE_TOKEN') void handle.sendRelease();
+    }
+    await onEnded?.();
   }
 
   /** Frees the holds as the end of the session would, which is after their lock delays. */
   releaseLost(handles: readonly HoldHandle[]): void {
     const { timers } = this.#connection;
+    if (handles.length > 0) this.onLossShown();
     for (const handle of handles)
       if (!handle.delay_ms) void handle.sendRelease();
       else {
@@ -211,6 +250,7 @@ export class SessionHolds {
     const onEnded = this.keptHandles.get(handle);
     if (onEnded === undefined) return;
     this.keptHandles.delete(handle);
+    this.onLossShown();
     await handle.sendRelease();
     await onEnded();
   }
@@ -229,6 +269,7 @@ export class SessionHolds {
   onSessionLost(session: number, cause: ConcordError | undefined): void {
     const handles = [...this.#heldHandles];
     this.keptHandles.clear();
+    this.onLossShown();
     this.markLost(handles, cause?.message ?? `session ${session} has ended`);
     this.#deferredGrants.failAll(
       new ConcordError('LOCK_LOST', `the lock or permits were granted, but session ${session} has since ended`),
@@ -239,6 +280,7 @@ export class SessionHolds {
   /** Marks all holds as lost, and returns the handles that no running function keeps. */
   close(): HoldHandle[] {
     const handles = [...this.#heldHandles];
+    this.onLossShown();
     this.markLost(handles, 'the client was closed');
     this.#deferredGrants.failAll(new ConcordError('CLOSED'));
     return this.#keepGuarding(handles);

@@ -99,6 +99,8 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   readonly #defaultOptions: ResolvedOptions;
   #connecting: { resolve(): void; reject(error: ConcordError): void } | undefined;
   #closed: Latch | undefined;
+  /** True once `close` has refused or interrupted a call. A handler that catches that error has not done its work. */
+  hasRefusedCall = false;
   /** True once the services have sent their final commands in `close`. */
   #isClosing = false;
   /** True once `close` has stopped accepting all commands, including acks. */
@@ -283,8 +285,10 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
 
   /** Validates a call's options, and that the client is open (or closing, if `isAck`). @throws ConcordError */
   checkCall(options: CallOptions | null | undefined, isAck = false): ResolvedOptions {
-    if (this.#isClosed || (this.#isClosing && !isAck))
+    if (this.#isClosed || (this.#isClosing && !isAck)) {
+      this.hasRefusedCall = true;
       throw new ConcordError('CLOSED', 'the client is closed', { definite: true });
+    }
     if (options === undefined || options === null) return this.#defaultOptions;
     const resolved = resolveOptions(options, this.settings.timeout_ms);
     if (resolved.node !== '' && !this.links.isMember(resolved.node))
@@ -397,9 +401,11 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
 
   async #close(): Promise<void> {
     const serviceShutdowns = this.#services.map((service) => service.onClosing?.());
-    for (const lane of this.#laneByGroup.values()) lane.abandonAcquisitions('CLOSED');
+    for (const lane of this.#laneByGroup.values()) if (lane.abandonAcquisitions('CLOSED')) this.hasRefusedCall = true;
     this.#uploads.abandon('acquisitions');
-    for (const query of [...this.queries.inFlight]) if (query.isPlainRead) query.abandon('CLOSED');
+    const reads = [...this.queries.inFlight].filter(({ isPlainRead }) => isPlainRead);
+    for (const query of reads) query.abandon('CLOSED');
+    this.hasRefusedCall ||= reads.length > 0;
     this.subscriptions.abandonAll();
     for (const service of this.#services) service.onDraining?.();
     this.#isClosing = true;
@@ -414,8 +420,9 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
 
   /** Ends the session after the running code. Resolves then, or when `close` must not wait for that any longer. */
   #endLater(started_ms: number): Promise<void> {
+    this.hasRefusedCall ||= this.isUploading;
     this.#uploads.abandon('all', started_ms);
-    for (const lane of this.#laneByGroup.values()) lane.failCallsUpTo(started_ms);
+    for (const lane of this.#laneByGroup.values()) if (lane.failCallsUpTo(started_ms)) this.hasRefusedCall = true;
     for (const query of [...this.queries.inFlight]) if (query.hasEffect) query.abandon('CLOSED');
     // If the code has ended during the drain, `close` waits for the end of the session.
     const isAwaited = this.sessionKeeper.isAwaited || !this.sessionKeeper.isKept;

@@ -45,6 +45,7 @@ export class TransactionRunner implements ClientService {
   }
 
   onClosing(): void {
+    this.#connection.hasRefusedCall ||= this.#calls.size > 0;
     for (const call of this.#calls)
       call.interrupt(
         new ConcordError('CLOSED', 'the client was closed before the transaction committed', { definite: true }),

@@ -4,6 +4,8 @@ import { ConcordError } from '../../../errors.js';
 import { JOB_UPDATE_SERVICE, type JobUpdate } from '../../../schema/services/queues/job-updates.js';
 import { checkDuration, checkFunction, checkName, describeValue, throwInvalid } from '../../session/arguments.js';
 import { isAwaitedBy } from '../../session/calls/async-stack.js';
+import { captureGuards } from '../../session/guard-scope.js';
+import { Latch } from '../../session/latch.js';
 import type { ChildJob } from '../flows/child-job.js';
 import { type EncodedChildren, encodeChildren } from '../flows/flows.js';
 import type { RetryPolicy } from '../retry-policy.js';
@@ -56,6 +58,8 @@ export class StepRunner implements DurableSteps {
   readonly #idleWaiters: (() => void)[] = [];
   /** The calls of `run` in progress, except those that have returned the job. */
   readonly #runs = new Set<() => Promise<unknown>>();
+  /** Resolved if a call has failed the attempt. That call stays busy, so the runner never becomes idle. */
+  readonly #stuck = new Latch();
   #replay: Replay | undefined;
 
   /** The calls that are running, or waiting for their stored outcome. A backoff and a new sleep do not count. */
@@ -74,7 +78,7 @@ export class StepRunner implements DurableSteps {
   }
 
   async step<T>(name: string, run: () => T | PromiseLike<T>, options?: StepOptions): Promise<T> {
-    if (this.#isSuspended) return await forever();
+    if (this.#isSuspended) return await this.#abandonCaller();
     const isLate = this.#handlerState !== 'running';
     const policy = parseStepPolicy(options);
     this.#claimName(name);
@@ -132,7 +136,7 @@ export class StepRunner implements DurableSteps {
 
   /** `decide` returns the outcome of a wait that is over, or a function that registers a new wait for the release. */
   async #waitDurably<T>(name: string, decide: (replay: Replay) => Promise<T> | (() => unknown)): Promise<T> {
-    if (this.#isSuspended) return await forever();
+    if (this.#isSuspended) return await this.#abandonCaller();
     const isLate = this.#handlerState !== 'running';
     this.#claimName(name);
     const canBeInStep = this.#busyCount++ > 0;
@@ -151,7 +155,7 @@ export class StepRunner implements DurableSteps {
       this.#onCallEnded();
     }
     this.#suspendWhenIdle();
-    return await forever();
+    return await this.#abandonCaller();
   }
 
   /** Call when the handler has ended. Resolves when no step runs, and any sleep that was not awaited is stored. */
@@ -207,6 +211,14 @@ export class StepRunner implements DurableSteps {
   /** The failure goes to the worker, because a `catch` in the handler would continue without the sleep. */
   #failAttempt(error: unknown): Promise<never> {
     this.#host.endAttempt(Promise.reject(error));
+    // A parallel step can still need the locks.
+    if (this.#runs.values().every((call) => isAwaitedBy(call))) this.#stuck.resolve();
+    return this.#abandonCaller();
+  }
+
+  /** Never settles. The caller's `withLock()` calls release their locks once no parallel step needs them. */
+  #abandonCaller(abandonGuards = captureGuards()): Promise<never> {
+    void Promise.race([this.#untilIdle(), this.#stuck.promise]).then(abandonGuards);
     return forever();
   }
 
@@ -283,11 +295,16 @@ export class StepRunner implements DurableSteps {
     if (delay_ms === 0 && this.#handlerState === 'running') return;
     // While other steps keep the worker busy anyway, the retry needs no new delivery.
     await new Promise<void>((resolve) => {
-      const cancel = this.#host.setTimer(Math.min(delay_ms + 1, TIMER_MS_MAX), () => {
+      const abandonGuards = captureGuards();
+      const clearTimer = this.#host.setTimer(Math.min(delay_ms + 1, TIMER_MS_MAX), () => {
         this.#backoffs.delete(backoff);
         this.#busyCount++;
         resolve();
       });
+      const cancel = () => {
+        clearTimer();
+        void this.#abandonCaller(abandonGuards);
+      };
       const backoff = { end_ms: this.#host.now() + delay_ms, cancel };
       this.#backoffs.add(backoff);
       this.#onCallEnded();

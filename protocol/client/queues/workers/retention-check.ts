@@ -20,8 +20,10 @@ export class RetentionCheck {
   }
 
   isEnabled(): Promise<boolean> {
-    const { timers } = this.#connection;
+    const { timers, isClosing } = this.#connection;
     if (this.#cached === undefined || timers.now() >= this.#cachedUntil_ms) {
+      // A refused read would requeue the jobs of the other running handlers. The queue can decide instead.
+      if (isClosing) return Promise.resolve(true);
       this.#cachedUntil_ms = timers.now() + RETENTION_CACHE_TTL_MS.off;
       this.#cached = runDetached(() => this.#fetchSetting());
     }

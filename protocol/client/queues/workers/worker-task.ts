@@ -53,6 +53,8 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
   isSleeping = false;
   /** True once `limit_ms` has ended the attempt. */
   hasTimedOut = false;
+  /** True once the signal was aborted because the cluster has not confirmed the delivery, as in an outage. */
+  isUnconfirmed = false;
   /** Set once the handler has outlasted its worker or its client. */
   endKeeping: EndOfCode | undefined;
   readonly #context: QueueContext;
@@ -419,9 +421,13 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
       if (this.finalState === 'lost') this.abort(error);
       if (!this.#shouldExtend()) return;
       const isSessionExpired = error instanceof ConcordError && error.code === 'SESSION_EXPIRED';
-      if (this.#context.connection.timers.now() < this.#reservedUntil_ms)
-        this.#setTimer(isSessionExpired ? 0 : EXTEND_RETRY_MS);
-      else this.abort(this.#staleReceiptError(error));
+      const failed_ms = this.#context.connection.timers.now();
+      const isReserved = failed_ms < this.#reservedUntil_ms;
+      // The job can still be this worker's, so the extensions and `limit_ms` continue after the abort.
+      this.#setTimer(isReserved && isSessionExpired ? 0 : Math.min(EXTEND_RETRY_MS, this.#jobDeadline_ms - failed_ms));
+      if (isReserved || failed_ms >= this.#jobDeadline_ms) return;
+      this.isUnconfirmed = true;
+      this.#abortSignal(this.#staleReceiptError(error));
     }
   }
 

@@ -15,6 +15,7 @@ import {
   throwInvalid,
 } from '../../session/arguments.js';
 import { callListener, emitErrorWarning } from '../../session/callbacks.js';
+import { runOutsideGuards } from '../../session/guard-scope.js';
 import { Latch } from '../../session/latch.js';
 import { isPermanent, type LongRunningCall } from '../../session/long-running-calls.js';
 import { Retrier } from '../../session/retrier.js';
@@ -423,10 +424,11 @@ export class QueueWorker<Job> implements ControlledWorker {
     }
     try {
       const result = await this.#callHandler(task);
-      const { mayHaveSeenAbort } = task;
+      // Every running handler began before the client closed, and was aborted then.
+      const mayHaveStoppedEarly = task.mayHaveSeenAbort || (task.isAborted && this.#context.connection.hasRefusedCall);
       if (task.hasSteps) await task.drainSteps(false);
-      // A handler that saw its signal aborted may have returned without finishing the job.
-      if (task.finalState === undefined && mayHaveSeenAbort) throw task.signal.reason;
+      // A handler that saw its signal aborted, or caught `CLOSED`, may have returned without finishing the job.
+      if (task.finalState === undefined && mayHaveStoppedEarly) throw task.signal.reason;
       // The handler may have called `nack()` or `reject()` without awaiting it. An ack now would remove the message.
       if (task.pendingSettlement !== undefined) await task.pendingSettlement;
       const storesResult =
@@ -465,12 +467,14 @@ export class QueueWorker<Job> implements ControlledWorker {
   }
 
   /** Bound as a whole, so that the job's span is entered within the context of `work()`. */
-  readonly #callHandler = bindContext((task: WorkerTask<Job>): unknown => {
-    const { connection } = this.#context;
-    const { telemetry } = connection.settings;
-    const call = () => task.untilAttemptEnds(this.#handler(task.body, task));
-    return telemetry === undefined ? call() : traceProcess(telemetry, connection, task, call);
-  });
+  readonly #callHandler = runOutsideGuards(() =>
+    bindContext((task: WorkerTask<Job>): unknown => {
+      const { connection } = this.#context;
+      const { telemetry } = connection.settings;
+      const call = () => task.untilAttemptEnds(this.#handler(task.body, task));
+      return telemetry === undefined ? call() : traceProcess(telemetry, connection, task, call);
+    }),
+  );
 
   #ackWithResult(task: WorkerTask<Job>, value: unknown): void {
     let result: Buffer;
@@ -545,6 +549,11 @@ export class QueueWorker<Job> implements ControlledWorker {
   async #fail(task: WorkerTask<Job>, error: unknown, isFinal = false): Promise<void> {
     // A job that a shutdown has interrupted is requeued without a failure.
     if (task.endKeeping !== undefined && !task.hasTimedOut && task.finalState !== 'lost') return;
+    // So is one that an outage has interrupted, unless the cluster responds that it has redelivered the job.
+    if (task.isUnconfirmed && !task.hasTimedOut && task.isUndecided) {
+      await this.#release(task);
+      if (task.finalState !== 'lost') return;
+    }
     this.#failedCount++;
     // The handler may have thrown without awaiting its own `nack()` or `reject()`.
     const settling = task.isUndecided ? task.fail(error, isFinal) : task.pendingSettlement;

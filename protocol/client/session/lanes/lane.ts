@@ -253,11 +253,19 @@ export class Lane implements BatchingLane {
     }
   }
 
-  /** Abandons each call that is in a wait queue or would acquire a message, lock or permit. Other calls continue. */
-  abandonAcquisitions(reason: AbandonReason): void {
+  /**
+   * Abandons each call that is in a wait queue or would acquire a message, lock or permit. Other calls continue.
+   * Returns true if a caller was still waiting for an abandoned call.
+   */
+  abandonAcquisitions(reason: AbandonReason): boolean {
     this.#flushBatch();
-    for (const call of this.#listCalls())
-      if (call !== undefined && (call.releasesLateResult || call.stage === 'pending')) this.abandon(call, reason);
+    let hasCaller = false;
+    for (const call of this.#listCalls()) {
+      if (call === undefined || !(call.releasesLateResult || call.stage === 'pending')) continue;
+      hasCaller ||= !call.isSettled && !call.isInternal;
+      this.abandon(call, reason);
+    }
+    return hasCaller;
   }
 
   /** Fails the application's calls that are far from their timeout, because the cluster refuses the client. */
@@ -266,18 +274,21 @@ export class Lane implements BatchingLane {
     this.#failCalls((call) => call.at_ms > horizon_ms && call.at_ms < Number.POSITIVE_INFINITY, code, message, details);
   }
 
-  /** Fails the application's calls that began by `time_ms`, when the client closed. The session continues. */
-  failCallsUpTo(time_ms: number): void {
-    this.#failCalls((call) => !call.isInternal && call.started_ms <= time_ms, 'CLOSED', 'the client was closed');
+  /** Fails the application's calls that began by `time_ms`, when the client closed. Returns true if any did. */
+  failCallsUpTo(time_ms: number): boolean {
+    return this.#failCalls((call) => !call.isInternal && call.started_ms <= time_ms, 'CLOSED', 'the client was closed');
   }
 
   /** A `mustRun` command continues without its caller. */
-  #failCalls(shouldFail: (call: Call) => boolean, code: ErrorCode, message: string, details?: ErrorDetails): void {
+  #failCalls(shouldFail: (call: Call) => boolean, code: ErrorCode, message: string, details?: ErrorDetails): boolean {
+    let hasFailedCall = false;
     for (const call of this.#listCalls().flatMap((item) => (item instanceof BatchCall ? item.members : (item ?? [])))) {
       if (call.isSettled || !shouldFail(call)) continue;
       call.reject(callError(code, call, message, details));
       this.abandon(call, 'CANCELLED');
+      hasFailedCall = true;
     }
+    return hasFailedCall;
   }
 
   #listCalls(): (Call | undefined)[] {

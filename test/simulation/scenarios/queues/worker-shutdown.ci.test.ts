@@ -90,6 +90,27 @@ describe('a handler that outlasts a shutdown', () => {
         expect(hasSession()).to.equal(holder.connection.state !== 'closed');
       });
 
+  const calls: Record<string, () => Promise<unknown>> = {
+    write: () => holder.cache().set(name, 1),
+    read: () => holder.cache().get(name),
+    'lock wait': () => holder.lock(name).acquire(),
+    upload: () => holder.files.put(name, Buffer.alloc(1 << 20)),
+  };
+  for (const [kind, call] of Object.entries(calls))
+    for (const isInFlight of kind === 'write' ? [false] : [false, true])
+      it(`requeues the job if it catches the CLOSED of its ${kind}, which began ${isInFlight ? 'before' : 'after'} close()`, async () => {
+        const codeOfCall = () => call().then(String, ({ code }) => code);
+        let code: Promise<string> | undefined;
+        const { finish } = await startCharge(async () => {
+          code ??= codeOfCall();
+          await code;
+        });
+        await cluster.result(other.lock(name).acquire());
+        if (isInFlight) code = codeOfCall();
+        await cluster.result(holder.close());
+        expect([await finish(), await code, failures]).to.deep.equal([['charge 0', 'ship 0'], 'CLOSED', []]);
+      });
+
   for (const size of [10, 3 << 20])
     it(`stores a result of ${size} bytes after cluster.close()`, async () => {
       const { finish } = await startCharge(() => 'x'.repeat(size));

@@ -532,8 +532,10 @@ describe('client job queues', () => {
 
     it('aborts the handler if ownership of the message cannot be confirmed for a long time', async () => {
       await produce('a');
-      const { progress, failures } = await runWorker(2, (_, { signal, deliveries }) => {
+      let firstSignal: AbortSignal | undefined;
+      const { progress } = await runWorker(1, (_, { signal, deliveries }) => {
         if (deliveries > 1) return undefined;
+        firstSignal = signal;
         fake.commitsBlocked = true;
         // Without a leader, the client cannot notice that its session expires. The abort listener expires the session.
         fake.elect('c', '');
@@ -545,8 +547,8 @@ describe('client job queues', () => {
         });
         return once(signal, 'abort');
       });
-      expect(progress).to.include({ done: 1, failed: 1 });
-      expect(failures.find(({ task }) => task !== undefined)?.error).to.include({ code: 'STALE_RECEIPT' });
+      expect(progress).to.include({ done: 1, failed: 0 });
+      expect(firstSignal?.reason).to.include({ code: 'STALE_RECEIPT' });
       expectDoneInDelivery(2);
     });
 

@@ -1,0 +1,112 @@
+/** Tests the jobs and locks of a session that survives an outage of the whole cluster. */
+import { once } from 'node:events';
+import { expect } from 'chai';
+import { Latch } from '../../../../protocol/client/session/latch.js';
+import type { Cluster, Lock, Task, WorkOptions } from '../../../../protocol/client/types.js';
+import type { ConcordError } from '../../../../protocol/errors.js';
+import type { SimulatedCluster } from '../../cluster/cluster.js';
+import { STEP_TIMEOUT_MS, startCluster } from '../scenario-helpers.js';
+
+const TTL_MS = 8000;
+
+describe('an outage that the session survives', () => {
+  let cluster: SimulatedCluster;
+  let client: Cluster;
+  let name: string;
+  let count = 0;
+
+  before(async () => {
+    cluster = await startCluster();
+  });
+  beforeEach(async () => {
+    name = `outage${++count}`;
+    client = await cluster.result(cluster.client(name, { ttl_ms: TTL_MS }));
+  });
+  afterEach(() => cluster.result(client.close()));
+
+  async function stopClusterFor(ms: number): Promise<void> {
+    const session = client.session.id;
+    for (const id of cluster.ids) cluster.kill(id);
+    await cluster.advance(ms);
+    cluster.start(...cluster.ids);
+    await cluster.until(() => client.session.state === 'open', STEP_TIMEOUT_MS);
+    expect(client.session.id).to.equal(session);
+  }
+
+  /** Runs a job with one attempt, whose first delivery throws when its signal is aborted. Returns how the job ends. */
+  async function runJob(options: WorkOptions = {}) {
+    const [queue, started] = [client.queue(name), new Latch()];
+    await cluster.result(queue.settings({ max_deliver: 1, keep_completed: 1 }));
+    const { id } = await cluster.result(queue.produce(1));
+    const handler = async (_: unknown, { signal, deliveries }: Task<unknown>) => {
+      started.resolve();
+      if (deliveries === 1) await once(signal, 'abort');
+      signal.throwIfAborted();
+    };
+    void queue.work(handler, { signals: false, onFailure() {}, ...options }).catch(() => {});
+    await cluster.result(started.promise);
+    await stopClusterFor(45_000);
+    await cluster.advance(5000);
+    return await cluster.result(queue.get(id));
+  }
+
+  it('requeues the job of an aborted handler without a failure', async () => {
+    expect(await runJob()).to.include({ state: 'completed', deliveries: 2, failures: 0 });
+  });
+
+  it('fails a job whose limit_ms ends during it', async () => {
+    expect(await runJob({ limit_ms: 20_000 })).to.include({ state: 'dead', failures: 1 });
+  });
+
+  /** Returns how a `withLock()` ends whose function calls `last` after the outage. */
+  async function runUnderLock(last: (lock: Lock) => unknown): Promise<string> {
+    const [started, mayEnd] = [new Latch(), new Latch()];
+    const outcome = client
+      .withLock(name, async (lock) => {
+        started.resolve();
+        await mayEnd.promise;
+        await last(lock);
+      })
+      .then(
+        () => 'ok',
+        ({ code }: ConcordError) => code,
+      );
+    await cluster.result(started.promise);
+    await stopClusterFor(TTL_MS + 1000);
+    mayEnd.resolve();
+    return await cluster.result(outcome);
+  }
+
+  it('lets withLock() succeed, and release the lock, if the function cannot have seen a loss', async () => {
+    expect(await runUnderLock(({ token }) => token)).to.equal('ok');
+    expect(await cluster.result(client.lock(name).holders())).to.deep.equal([]);
+  });
+
+  const failures: Record<string, { prepare?: () => unknown; last?: (lock: Lock) => unknown }> = {
+    'the function has read the signal': { last: ({ signal }) => signal },
+    'the function has read the state': { last: ({ state }) => state },
+    'the function has listed the locks of its context': { last: ({ context }) => context.held },
+    'a call on the lock was refused': { last: (lock) => lock.convert('s').catch(() => {}) },
+    'a listener has got the loss': { prepare: () => client.onLockNews(() => {}) },
+    'the client has released another hold': { prepare: () => cluster.result(client.lock(`${name}:2`).acquire()) },
+    'another function has read its signal': {
+      prepare: () => {
+        const started = new Latch();
+        const hold = ({ signal }: Lock) => {
+          signal.throwIfAborted();
+          started.resolve();
+          return new Latch().promise;
+        };
+        void client.withLock(`${name}:outer`, hold);
+        return cluster.result(started.promise);
+      },
+    },
+    'the lock was revoked': { last: () => client.command('lock.revoke', [name, 0]) },
+    'the client has closed': { last: () => void client.close() },
+  };
+  for (const [condition, { prepare, last = () => {} }] of Object.entries(failures))
+    it(`fails withLock() if ${condition}`, async () => {
+      await prepare?.();
+      expect(await runUnderLock(last)).to.equal('LOCK_LOST');
+    });
+});
