@@ -52,9 +52,9 @@ export class ShardDriver {
 
   /** Returns the number in a job's current receipt. Listings show the delivery count, which differs after a merge. */
   deliveryNumberOf(queue: string, id: number): number {
-    const { messages, deliveryNumbers } = this.queues.lifecycle;
-    const { page, slot } = messages.find(queue)?.find(id) as MessageLocation;
-    return deliveryNumbers.lastNumber(queue, id, page.recordAt(slot).bits);
+    const { lifecycle } = this.queues;
+    const { page, slot } = lifecycle.locate(queue, id) as MessageLocation;
+    return lifecycle.deliveryNumbers.lastNumber(queue, id, page.recordAt(slot).bits);
   }
 
   /** The timeline then advances like cluster time, even if it was ahead of the clocks. */
