@@ -111,7 +111,7 @@ export class Registration<T> implements KeyRegistration<T> {
     const { session } = this.#connection;
     const [sessionId, version] = [session.info.id, this.#version];
     try {
-      const line = await this.#connection.request(this.#target.shard, 'line.find', [], undefined);
+      const line = await this.#connection.readInBackground(this.#target.shard, 'line.find', []);
       const bytes = line === null ? 0 : LINE_STATUS.toFields(line).bytes;
       // The version cannot match a missing key, so this write only shows whether the user still has the permission.
       if (bytes === 0)

@@ -211,7 +211,10 @@ export class LocalNearCache<T> implements CacheReads<T>, CacheHostHandlers<NearC
     if (!this.#pendingReads.has(pending)) return;
     // The cache's session expired, so retry the read in the next session.
     if (error.code === 'RETRY') this.#host.read(pending.key, pending);
-    else if (this.#removePending(pending)) pending.reject(error);
+    else if (this.#removePending(pending)) {
+      this.#connection.noteError(error);
+      pending.reject(error);
+    }
   }
 
   onLineDropped(key: string): void {

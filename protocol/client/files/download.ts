@@ -102,12 +102,18 @@ export class ChunkStream extends Readable implements FileStream {
   readonly #download: Promise<Download>;
   readonly #abortController = new AbortController();
   readonly #removeAbortListener: () => void;
+  readonly #onDestroyed: (error: Error | null) => void;
   #node = '';
 
   /** `start` receives a signal that is aborted when the stream ends. */
-  constructor(start: (signal: AbortSignal) => Promise<Download>, signal: AbortSignal | undefined) {
+  constructor(
+    start: (signal: AbortSignal) => Promise<Download>,
+    signal: AbortSignal | undefined,
+    onDestroyed: (error: Error | null) => void,
+  ) {
     // With a buffer of its own, each stream of a slow application would hold a second chunk.
     super({ highWaterMark: 0 });
+    this.#onDestroyed = onDestroyed;
     const cancel = () => this.destroy(cancelledError('the download was cancelled before the end of the file'));
     this.#removeAbortListener = onAbort(signal, cancel);
     this.#download = start(this.#abortController.signal);
@@ -131,6 +137,7 @@ export class ChunkStream extends Readable implements FileStream {
   override _destroy(error: Error | null, done: (error: Error | null) => void): void {
     this.#removeAbortListener();
     this.#abortController.abort();
+    this.#onDestroyed(error);
     done(error);
   }
 

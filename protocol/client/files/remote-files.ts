@@ -33,7 +33,15 @@ import type { CallOptions } from '../session/types.js';
 import { FileAppender } from './appender.js';
 import { ChunkClient } from './chunk-client.js';
 import { CHUNK_BYTES, checkFileSize, openSource, yieldOnce } from './chunks.js';
-import { ChunkStream, checkRange, type FetchedChunk, fetchChunkHashes, fetchChunks, trimChunks } from './download.js';
+import {
+  ChunkStream,
+  checkRange,
+  type Download,
+  type FetchedChunk,
+  fetchChunkHashes,
+  fetchChunks,
+  trimChunks,
+} from './download.js';
 import { type DescribedFileRow, FileCatalog, type FileTypeAndMetadata, type FileWrite } from './file-catalog.js';
 import { FILE_OPTIONS } from './options.js';
 import { SmallFiles } from './small-files.js';
@@ -103,7 +111,8 @@ export class RemoteFiles implements Files, ClientService {
       const staged = await new FileUpload(nodes, callOptions, createFileHasher(), [], reportProgress).send(pieces);
       return await this.#catalog.commit(checkedWrite, staged, ifVersion);
     } catch (error) {
-      throw this.#noteRefusal(error);
+      this.#connection.noteError(error);
+      throw error;
     } finally {
       peeked?.then(
         ({ pieces }) => pieces.close(),
@@ -146,7 +155,8 @@ export class RemoteFiles implements Files, ClientService {
       const previous = found?.description;
       return await this.#appender.append({ ...write, description: mergeDescription(options, previous) }, pieces);
     } catch (error) {
-      throw this.#noteRefusal(error);
+      this.#connection.noteError(error);
+      throw error;
     } finally {
       close();
     }
@@ -158,7 +168,7 @@ export class RemoteFiles implements Files, ClientService {
     const version = checkVersion(options.version ?? 0);
     const { onProgress } = options;
     const [start, end] = checkRange(options.start ?? 0, options.end ?? Number.POSITIVE_INFINITY);
-    return new ChunkStream(async (signal) => {
+    const download = async (signal: AbortSignal): Promise<Download> => {
       const turn = this.#pacer.wait();
       if (turn !== undefined) await turn;
       const found = await this.#smallFiles.find(path, version, { ...options, signal }, { ...resolved, signal });
@@ -183,7 +193,8 @@ export class RemoteFiles implements Files, ClientService {
       if (signal.aborted) release();
       else onAbort(signal, release);
       return toDownload(fetchChunks(nodes, hashes, chunkOptions, file.size - firstIndex * CHUNK_BYTES));
-    }, resolved.signal);
+    };
+    return new ChunkStream(download, resolved.signal, (error) => this.#connection.noteError(error));
   }
 
   async stat(
@@ -280,12 +291,6 @@ export class RemoteFiles implements Files, ClientService {
 
   onClosing(): void {
     this.#lazyChunkClient?.close();
-  }
-
-  /** The chunk client has its own connections, so the main one does not see that `close` has ended an upload. */
-  #noteRefusal(error: unknown): unknown {
-    this.#connection.hasRefusedCall ||= error instanceof ConcordError && error.code === 'CLOSED';
-    return error;
   }
 
   get #chunkClient(): ChunkClient {

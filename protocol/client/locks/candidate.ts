@@ -5,6 +5,7 @@ import { CallbackTimer } from '../../platform/timer-heap.js';
 import { COORDINATION_GROUP } from '../../schema/routing.js';
 import { onAbort } from '../session/abort.js';
 import type { ClusterConnection } from '../session/connection.js';
+import { runInGuard } from '../session/guard-scope.js';
 import { isRefusal, type LongRunningCall } from '../session/long-running-calls.js';
 import { Retrier } from '../session/retrier.js';
 import type { CallOptions, LongRunningOptions } from '../session/types.js';
@@ -47,6 +48,8 @@ export class Candidate<Value> {
   readonly #note: string;
   readonly #call: LongRunningCall;
   readonly #stop = new AbortController();
+  /** True while `run` waits for the lock. */
+  isStandby = false;
 
   /** The candidate is a long-running call until `close`. @throws ConcordError INVALID or TOO_BIG */
   constructor(host: CandidateHost, name: string, value: Value, onError: LongRunningOptions['onError']) {
@@ -86,6 +89,7 @@ export class Candidate<Value> {
     const retrier = new Retrier(this.#host.connection, this.#call, RUN_BACKOFF_MS);
     while (!this.stopSignal.aborted) {
       let lock: LockHandle;
+      this.isStandby = true;
       try {
         lock = await this.#acquire({}, Number.POSITIVE_INFINITY);
       } catch (error) {
@@ -93,6 +97,7 @@ export class Candidate<Value> {
         await retrier.wait(error, this.stopSignal);
         continue;
       }
+      this.isStandby = false;
       retrier.onSuccess();
       const elected_ms = timers.now();
       const outcome = await this.#leadOnce(lock, lead, report);
@@ -117,7 +122,8 @@ export class Candidate<Value> {
     let hasFailed = false;
     lock.isGuarding = true;
     try {
-      if (!this.stopSignal.aborted && !leadership.signal.aborted) await lead(leadership);
+      if (!this.stopSignal.aborted && !leadership.signal.aborted)
+        await runInGuard({ isObserved: () => true }, () => lead(leadership));
     } catch (error) {
       hasFailed = !(leadership.signal.aborted && isStopError(error));
       if (hasFailed) report(error);

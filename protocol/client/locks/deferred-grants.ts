@@ -71,7 +71,10 @@ export class DeferredGrants {
     for (const grant of [...this.#grants]) grant.deliver();
   }
 
-  failAll(error: ConcordError): void {
-    for (const grant of [...this.#grants]) grant.fail(error);
+  /** Returns true if there was a grant. */
+  failAll(error: ConcordError): boolean {
+    const grants = [...this.#grants];
+    for (const grant of grants) grant.fail(error);
+    return grants.length > 0;
   }
 }

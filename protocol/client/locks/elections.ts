@@ -59,6 +59,11 @@ export class ElectionService implements ClientService {
     for (const candidate of [...this.#candidates]) candidate.stop(error);
   }
 
+  /** A run ends without an error, so its lock request must not count as a call that `close` has refused. */
+  onClosing(): void {
+    for (const candidate of this.#candidates) if (candidate.isStandby) candidate.stop(new ConcordError('CLOSED'));
+  }
+
   /** Resigns now, so that a successor does not wait until the calls in flight and then the session have ended. */
   onDraining(): void {
     // If running code keeps the session, the lock service has released these locks.

@@ -8,8 +8,8 @@ export const PERMISSION_LOST_REASON = "the user's permission was revoked";
 
 /** Reading the state of a hold checks the session's lease, because timers fire late after the process has stalled. */
 export class HoldState {
-  #isObserved = false;
-  #onObserved: (() => void) | undefined;
+  /** Set if the application reads the state or the signal, or has a call on this hold refused. */
+  isObserved = false;
   readonly #label: string;
   readonly #checkLease: () => void;
   #state: Hold['state'] = 'held';
@@ -34,7 +34,7 @@ export class HoldState {
 
   /** Aborted when the hold is lost, but not when it is released. */
   get signal(): AbortSignal {
-    this.markObserved();
+    this.isObserved = true;
     if (this.#controller === undefined) {
       this.#controller = new AbortController();
       // Disable the listener limit, because the application may pass this signal to every call under the lock.
@@ -43,18 +43,6 @@ export class HoldState {
     }
     this.#abortIfLost();
     return this.#controller.signal;
-  }
-
-  /** Call if the application reads the state or the signal, or has a call on this hold refused. */
-  markObserved(): void {
-    this.#isObserved = true;
-    this.#onObserved?.();
-  }
-
-  /** Calls `listener` at each observation, and immediately if there has been one. */
-  whenObserved(listener: () => void): void {
-    this.#onObserved = listener;
-    if (this.#isObserved) listener();
   }
 
   /** Aborts `signal` also if one of `companions` is lost. This hold then stays held, and must still be released. */
@@ -71,7 +59,7 @@ export class HoldState {
   /** @throws ConcordError LOCK_LOST or FORBIDDEN if the hold was lost, or NOT_HOLDER if it was released */
   assertHeld(): void {
     const state = this.state;
-    if (state !== 'held') this.markObserved();
+    if (state !== 'held') this.isObserved = true;
     if (this.#isPermissionRevoked) throw new ConcordError('FORBIDDEN', this.#lostError?.message);
     if (state === 'lost') throw this.#lostError ?? new ConcordError('LOCK_LOST');
     if (state === 'released') throw new ConcordError('NOT_HOLDER', `${this.#label} was already released`);

@@ -83,7 +83,7 @@ export class LockHandle implements Lock, HoldHandle {
   }
 
   get state(): Lock['state'] {
-    this.holdState.markObserved();
+    this.holdState.isObserved = true;
     return this.holdState.state;
   }
 

@@ -99,7 +99,7 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     this.checkAllExpiries();
     // The list shows a loss by omitting the lock.
     for (const handle of this.#sessionHolds.keptHandles.keys())
-      if (handle instanceof LockHandle && handle.context === this) handle.holdState.markObserved();
+      if (handle instanceof LockHandle && handle.context === this) handle.holdState.isObserved = true;
     return [...this.#handles];
   }
 

@@ -7,7 +7,7 @@ import { checkFunction, checkName, throwInvalid } from '../session/arguments.js'
 import { fullResponse } from '../session/calls/results.js';
 import type { ClientService, ClusterConnection } from '../session/connection.js';
 import { startDeadline } from '../session/deadlines.js';
-import { runInGuard } from '../session/guard-scope.js';
+import { enclosingGuards, type Guard, runInGuard } from '../session/guard-scope.js';
 import { registerListener } from '../session/listeners.js';
 import { withSurplus } from '../session/option-names.js';
 import type { CallOptions } from '../session/types.js';
@@ -79,17 +79,18 @@ export class LockService implements ClientService {
     if (this.#unkeptHandles !== undefined) first.holdState.assertHeld();
     for (const lock of locks) lock.isGuarding = true;
     if (locks.length > 1) first.holdState.abortWith(locks.slice(1).map(({ holdState }) => holdState));
+    const guard = {
+      isObserved: () => locks.some(({ holdState }) => holdState.isObserved),
+      abandon: () => this.#abandon(locks),
+    };
     let result: T;
     try {
-      result = await runInGuard(
-        () => this.#abandon(locks),
-        () => run(first),
-      );
+      result = await runInGuard(guard, () => run(first));
     } catch (error) {
-      await this.#releaseAllAfterRun(locks, options, error);
+      await this.#releaseAllAfterRun(locks, guard, options, error);
       throw error;
     }
-    await this.#releaseAllAfterRun(locks, options);
+    await this.#releaseAllAfterRun(locks, guard, options);
     return result;
   }
 
@@ -181,9 +182,17 @@ export class LockService implements ClientService {
   /** Waits for every release, even if one lock was lost. @throws ConcordError LOCK_LOST */
   #releaseAllAfterRun(
     locks: readonly LockHandle[],
+    guard: Guard,
     options: LockRequestOptions | undefined,
     cause?: unknown,
   ): Promise<void> {
+    this.#sessionHolds.checkLease();
+    // The function can also have used the signal of an enclosing one.
+    if (
+      locks.some((lock) => this.#sessionHolds.isSuspended(lock)) &&
+      [guard, ...enclosingGuards()].some((each) => each.isObserved())
+    )
+      this.#sessionHolds.onLossShown();
     if (locks.length === 1) return this.#releaseAfterRun(firstOf(locks), options, cause);
     return Promise.allSettled(locks.map((lock) => this.#releaseAfterRun(lock, options, cause))).then((releases) => {
       for (const release of releases) if (release.status === 'rejected') throw release.reason;
@@ -191,7 +200,7 @@ export class LockService implements ClientService {
   }
 
   #releaseAfterRun(lock: LockHandle, options: LockRequestOptions | undefined, cause: unknown): Promise<void> {
-    const released = this.#sessionHolds.isLossUnseen(lock) ? this.#confirmHeld(lock, options) : this.endGuard(lock);
+    const released = this.#sessionHolds.isSuspended(lock) ? this.#confirmHeld(lock, options) : this.endGuard(lock);
     return released?.then(() => releaseAfterRun(lock, options, cause)) ?? releaseAfterRun(lock, options, cause);
   }
 

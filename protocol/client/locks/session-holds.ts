@@ -192,11 +192,7 @@ export class SessionHolds {
   onSessionSuspended(): void {
     const handles = [...this.#heldHandles];
     this.markLost(handles, 'the client could not renew its session in time, so the session may have expired');
-    const guarding = handles.filter(({ isGuarding }) => isGuarding);
-    for (const handle of guarding) this.#suspendedHandles.add(handle);
-    // Any observed handle counts for all, because a nested function can use the signal of an enclosing one.
-    for (const handle of guarding)
-      handle.holdState.whenObserved(() => this.#suspendedHandles.has(handle) && this.onLossShown());
+    for (const handle of handles) if (handle.isGuarding) this.#suspendedHandles.add(handle);
     this.releaseLost(this.#keepGuarding(handles));
     this.#listener.onLost(handles);
   }
@@ -206,9 +202,8 @@ export class SessionHolds {
     this.#suspendedHandles.clear();
   }
 
-  /** True if the session may still have the lost hold, and nothing can have told its function about the loss. */
-  isLossUnseen(handle: HoldHandle): boolean {
-    this.checkLease();
+  /** True if the session may still have the lost hold, and the client has shown the application no loss since. */
+  isSuspended(handle: HoldHandle): boolean {
     return this.#suspendedHandles.has(handle);
   }
 
@@ -282,7 +277,7 @@ export class SessionHolds {
     const handles = [...this.#heldHandles];
     this.onLossShown();
     this.markLost(handles, 'the client was closed');
-    this.#deferredGrants.failAll(new ConcordError('CLOSED'));
+    if (this.#deferredGrants.failAll(new ConcordError('CLOSED'))) this.#connection.hasRefusedCall = true;
     return this.#keepGuarding(handles);
   }
 

@@ -18,6 +18,7 @@ import type { LinkPool, LinkPoolOptions, LinksWatcher } from '../links/links.js'
 import { type ResolvedOptions, resolveOptions, tryAsync } from './arguments.js';
 import { createRejecter } from './calls/async-stack.js';
 import type { CommandPolicy, CommandSpec, DecodingPolicy, PlainPolicy } from './calls/call.js';
+import { abandonedQueryError } from './calls/call-errors.js';
 import { Queries, type QuerySpec } from './calls/query.js';
 import { copyArgument, encodeRequestBody } from './calls/request-body.js';
 import { fullResponse, responseValue, withOnReceipt } from './calls/results.js';
@@ -185,7 +186,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
       return this.#runInLane(destination, name, argument, options, toResult, policy);
     // A fenced read makes the Raft group reject older tokens from now on, which requires a log entry.
     return options?.fence === undefined
-      ? this.#read(destination, name, argument, options, toResult)
+      ? tryAsync(() => this.#read(destination, name, argument, this.checkCall(options), toResult, this.#throwToCaller))
       : this.#runInLane(destination, name, argument, options, toResult);
   }
 
@@ -246,30 +247,41 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     return isLastCommand ? this.sessionKeeper.awaitCommand(command) : command;
   }
 
+  /** Runs a read of the library's own. If `close` refuses or interrupts it, that does not count as a refused call. */
+  readInBackground<N extends OperationName>(
+    destination: RequestDestination,
+    name: N,
+    argument: ArgumentOf<N>,
+  ): Promise<ResultOf<N>> {
+    if (this.#isClosing) return Promise.reject(abandonedQueryError('CLOSED', true));
+    return this.#read(destination, name, argument, this.#defaultOptions, responseValue) as Promise<ResultOf<N>>;
+  }
+
   #read(
     destination: RequestDestination,
     name: OperationName,
     argument: ArgumentOf<OperationName>,
-    options: CallOptions | undefined,
+    resolved: ResolvedOptions,
     toResult: CommandSpec['toResult'],
+    onFailure?: (error: unknown) => never,
   ): Promise<unknown> {
-    return tryAsync(() => {
-      const resolved = this.checkCall(options);
-      const body = encodeRequestBody(name, argument);
-      const { number: operation, isOrdered: prefersLeader = false } = OPERATIONS[name];
-      const kind = { hasEffect: false, responseKind: 'reply', group: destination.group, prefersLeader } as const;
-      const buildMessage: QuerySpec['buildMessage'] = (correlation, deadline_ms) => ({
-        kind: 'read',
-        correlation,
-        deadline_ms,
-        group: destination.group,
-        name: destination.name,
-        fence: '',
-        operation,
-        body,
-      });
-      return this.query(resolved, kind, buildMessage, toResult);
+    const body = encodeRequestBody(name, argument);
+    const { number: operation, isOrdered: prefersLeader = false } = OPERATIONS[name];
+    const kind = { hasEffect: false, responseKind: 'reply', group: destination.group, prefersLeader } as const;
+    const buildMessage: QuerySpec['buildMessage'] = (correlation, deadline_ms) => ({
+      kind: 'read',
+      correlation,
+      deadline_ms,
+      group: destination.group,
+      name: destination.name,
+      fence: '',
+      operation,
+      body,
     });
+    return runQuery(this.queries, resolved, kind, this.settings.follow, buildMessage).then(
+      withOnReceipt(resolved, toResult),
+      onFailure,
+    );
   }
 
   query<T>(
@@ -280,8 +292,19 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   ): Promise<T> {
     return runQuery(this.queries, resolved, kind, this.settings.follow, buildMessage).then(
       withOnReceipt(resolved, toResult),
+      this.#throwToCaller,
     );
   }
+
+  /** Call with an error that the application is about to receive. */
+  noteError(error: unknown): void {
+    this.hasRefusedCall ||= error instanceof ConcordError && error.code === 'CLOSED';
+  }
+
+  readonly #throwToCaller = (error: unknown): never => {
+    this.noteError(error);
+    throw error;
+  };
 
   /** Validates a call's options, and that the client is open (or closing, if `isAck`). @throws ConcordError */
   checkCall(options: CallOptions | null | undefined, isAck = false): ResolvedOptions {
@@ -403,9 +426,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     const serviceShutdowns = this.#services.map((service) => service.onClosing?.());
     for (const lane of this.#laneByGroup.values()) if (lane.abandonAcquisitions('CLOSED')) this.hasRefusedCall = true;
     this.#uploads.abandon('acquisitions');
-    const reads = [...this.queries.inFlight].filter(({ isPlainRead }) => isPlainRead);
-    for (const query of reads) query.abandon('CLOSED');
-    this.hasRefusedCall ||= reads.length > 0;
+    for (const query of [...this.queries.inFlight]) if (query.isPlainRead) query.abandon('CLOSED');
     this.subscriptions.abandonAll();
     for (const service of this.#services) service.onDraining?.();
     this.#isClosing = true;

@@ -1,22 +1,25 @@
-/** Lets a step that never settles release the locks of the `withLock()` calls around it, whose functions never end. */
+/** Tracks the calls of `withLock()` and `election.run()` whose functions enclose the running code. */
 import { AsyncLocalStorage } from 'node:async_hooks';
 
-const enclosingGuards = new AsyncLocalStorage<readonly (() => void)[]>();
+export interface Guard {
+  /** True if the application can learn that the guard's locks are lost. */
+  isObserved(): boolean;
+  /** Called if the function will never end. Can be called repeatedly, and also after the function has ended. */
+  abandon?(): void;
+}
 
-/** Runs the function of a `withLock()`. `abandon` can be called repeatedly, and also after the function has ended. */
-export function runInGuard<T>(abandon: () => void, run: () => T): T {
-  return enclosingGuards.run([abandon, ...(enclosingGuards.getStore() ?? [])], run);
+const guardScope = new AsyncLocalStorage<readonly Guard[]>({ defaultValue: [] });
+
+/** Returns the guards around the caller, the innermost first. */
+export function enclosingGuards(): readonly Guard[] {
+  return guardScope.getStore() as readonly Guard[];
+}
+
+export function runInGuard<T>(guard: Guard, run: () => T): T {
+  return guardScope.run([guard, ...enclosingGuards()], run);
 }
 
 /** A worker can be started under a lock, whose function continues when a job sleeps. */
 export function runOutsideGuards<T>(run: () => T): T {
-  return enclosingGuards.run([], run);
-}
-
-/** Returns a function that abandons the `withLock()` calls around the caller, the innermost first. */
-export function captureGuards(): () => void {
-  const guards = enclosingGuards.getStore() ?? [];
-  return () => {
-    for (const abandon of guards) abandon();
-  };
+  return guardScope.run([], run);
 }

@@ -92,6 +92,7 @@ export async function getJobResult(
   if (!(outcome instanceof ConcordError)) return await withResult(outcome ?? (await lookUp()));
   // The error was created while a frame was read, so its stack does not show the caller.
   Error.captureStackTrace(outcome);
+  connection.noteError(outcome);
   throw outcome;
 }
 

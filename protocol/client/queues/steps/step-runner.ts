@@ -4,8 +4,7 @@ import { ConcordError } from '../../../errors.js';
 import { JOB_UPDATE_SERVICE, type JobUpdate } from '../../../schema/services/queues/job-updates.js';
 import { checkDuration, checkFunction, checkName, describeValue, throwInvalid } from '../../session/arguments.js';
 import { isAwaitedBy } from '../../session/calls/async-stack.js';
-import { captureGuards } from '../../session/guard-scope.js';
-import { Latch } from '../../session/latch.js';
+import { enclosingGuards, type Guard } from '../../session/guard-scope.js';
 import type { ChildJob } from '../flows/child-job.js';
 import { type EncodedChildren, encodeChildren } from '../flows/flows.js';
 import type { RetryPolicy } from '../retry-policy.js';
@@ -58,8 +57,8 @@ export class StepRunner implements DurableSteps {
   readonly #idleWaiters: (() => void)[] = [];
   /** The calls of `run` in progress, except those that have returned the job. */
   readonly #runs = new Set<() => Promise<unknown>>();
-  /** Resolved if a call has failed the attempt. That call stays busy, so the runner never becomes idle. */
-  readonly #stuck = new Latch();
+  /** The busy calls that never end: each that has failed the attempt, and each `run` that awaits an abandoned call. */
+  readonly #stuckCalls = new Set<object>();
   #replay: Replay | undefined;
 
   /** The calls that are running, or waiting for their stored outcome. A backoff and a new sleep do not count. */
@@ -211,14 +210,20 @@ export class StepRunner implements DurableSteps {
   /** The failure goes to the worker, because a `catch` in the handler would continue without the sleep. */
   #failAttempt(error: unknown): Promise<never> {
     this.#host.endAttempt(Promise.reject(error));
-    // A parallel step can still need the locks.
-    if (this.#runs.values().every((call) => isAwaitedBy(call))) this.#stuck.resolve();
-    return this.#abandonCaller();
+    return this.#abandonCaller(enclosingGuards(), [{}, ...this.#enclosingRuns()]);
+  }
+
+  #enclosingRuns(): object[] {
+    return [...this.#runs].filter(isAwaitedBy);
   }
 
   /** Never settles. The caller's `withLock()` calls release their locks once no parallel step needs them. */
-  #abandonCaller(abandonGuards = captureGuards()): Promise<never> {
-    void Promise.race([this.#untilIdle(), this.#stuck.promise]).then(abandonGuards);
+  #abandonCaller(guards: readonly Guard[] = enclosingGuards(), stuckCalls: readonly object[] = []): Promise<never> {
+    for (const call of stuckCalls) this.#stuckCalls.add(call);
+    this.#wakeIdleWaiters();
+    void this.#untilIdle(() => this.#stuckCalls.size).then(() => {
+      for (const guard of guards) guard.abandon?.();
+    });
     return forever();
   }
 
@@ -248,8 +253,10 @@ export class StepRunner implements DurableSteps {
       this.#runs.add(call);
       try {
         value = await call();
+        this.#stuckCalls.delete(call);
       } catch (error) {
         this.#runs.delete(call);
+        this.#stuckCalls.delete(call);
         // A timeout or a shutdown is no failure of the step.
         if (this.#host.isAborted()) throw error;
         if (policy !== undefined) {
@@ -294,8 +301,8 @@ export class StepRunner implements DurableSteps {
     const delay_ms = stepBackoff(policy, attempts, this.#host.random());
     if (delay_ms === 0 && this.#handlerState === 'running') return;
     // While other steps keep the worker busy anyway, the retry needs no new delivery.
+    const [guards, outerRuns] = [enclosingGuards(), journal.nestedSteps.has(name) ? this.#enclosingRuns() : []];
     await new Promise<void>((resolve) => {
-      const abandonGuards = captureGuards();
       const clearTimer = this.#host.setTimer(Math.min(delay_ms + 1, TIMER_MS_MAX), () => {
         this.#backoffs.delete(backoff);
         this.#busyCount++;
@@ -303,7 +310,7 @@ export class StepRunner implements DurableSteps {
       });
       const cancel = () => {
         clearTimer();
-        void this.#abandonCaller(abandonGuards);
+        void this.#abandonCaller(guards, outerRuns);
       };
       const backoff = { end_ms: this.#host.now() + delay_ms, cancel };
       this.#backoffs.add(backoff);
@@ -327,15 +334,20 @@ export class StepRunner implements DurableSteps {
   }
 
   #onCallEnded(): void {
-    if (--this.#busyCount === 0) for (const resolve of this.#idleWaiters.splice(0)) resolve();
+    this.#busyCount--;
+    this.#wakeIdleWaiters();
   }
 
-  async #untilIdle(): Promise<void> {
+  #wakeIdleWaiters(): void {
+    if (this.#busyCount <= this.#stuckCalls.size) for (const resolve of this.#idleWaiters.splice(0)) resolve();
+  }
+
+  async #untilIdle(countIgnored = () => 0): Promise<void> {
     do {
-      while (this.#busyCount > 0) await new Promise<void>((resolve) => this.#idleWaiters.push(resolve));
+      while (this.#busyCount > countIgnored()) await new Promise<void>((resolve) => this.#idleWaiters.push(resolve));
       // A branch can now start its next step or sleep, or fail the attempt.
       await this.#host.nextIteration();
-    } while (this.#busyCount > 0);
+    } while (this.#busyCount > countIgnored());
   }
 
   #cancelBackoffs(): void {

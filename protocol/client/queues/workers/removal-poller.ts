@@ -81,7 +81,7 @@ export class RemovalPoller<Job> {
   async #cancelRemoved(tasks: readonly WorkerTask<Job>[]): Promise<void> {
     const { connection, target } = this.#context;
     const ids = tasks.map(({ id }) => id);
-    const missing = new Set(await connection.request(target, 'queue.missing', [ids], undefined));
+    const missing = new Set(await connection.readInBackground(target, 'queue.missing', [ids]));
     for (const task of tasks)
       if (missing.has(task.id) && this.#isActive(task)) {
         const details = { queue: target.name, id: task.id };

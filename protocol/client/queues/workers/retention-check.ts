@@ -20,10 +20,8 @@ export class RetentionCheck {
   }
 
   isEnabled(): Promise<boolean> {
-    const { timers, isClosing } = this.#connection;
+    const { timers } = this.#connection;
     if (this.#cached === undefined || timers.now() >= this.#cachedUntil_ms) {
-      // A refused read would requeue the jobs of the other running handlers. The queue can decide instead.
-      if (isClosing) return Promise.resolve(true);
       this.#cachedUntil_ms = timers.now() + RETENTION_CACHE_TTL_MS.off;
       this.#cached = runDetached(() => this.#fetchSetting());
     }
@@ -32,7 +30,7 @@ export class RetentionCheck {
 
   async #fetchSetting(): Promise<boolean> {
     try {
-      const status = await this.#connection.request(this.#target, 'queue.find', [], undefined);
+      const status = await this.#connection.readInBackground(this.#target, 'queue.find', []);
       const isEnabled = QUEUE_STATUS.toFields(status).keep_ms > 0;
       if (isEnabled) this.#cachedUntil_ms = this.#connection.timers.now() + RETENTION_CACHE_TTL_MS.on;
       return isEnabled;

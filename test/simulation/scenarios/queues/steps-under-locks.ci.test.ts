@@ -1,6 +1,6 @@
 /** Tests the locks of a `withLock()` whose function a step leaves unfinished. */
 import { expect } from 'chai';
-import type { Cluster, Handler, Task } from '../../../../protocol/client/types.js';
+import type { Cluster, Handler, Task, WorkOptions } from '../../../../protocol/client/types.js';
 import type { SimulatedCluster } from '../../cluster/cluster.js';
 import { startCluster } from '../scenario-helpers.js';
 
@@ -23,20 +23,21 @@ describe('a step inside withLock()', () => {
   after(() => cluster.result(client.close()));
 
   const wait = (ms: number) => new Promise<void>((resolve) => cluster.testProcess.after(ms, resolve));
-  const work = (handler: Handler<unknown>) =>
+  const work = (handler: Handler<unknown>, options?: WorkOptions) =>
     void client
       .queue(name)
-      .work(handler, { signals: false, onFailure() {} })
+      .work(handler, { signals: false, onFailure() {}, ...options })
       .catch(() => {});
   async function countHoldersAfter(ms: number): Promise<number> {
     await cluster.advance(ms);
     return (await cluster.result(client.lock(name).holders())).length;
   }
 
+  const backOff = (task: Task<unknown>) =>
+    task.step('charge', () => Promise.reject(new Error()), { max_deliver: 2, backoff_ms: 60_000 });
   const waits: Record<string, (task: Task<unknown>) => Promise<unknown>> = {
     'a sleep': (task) => task.sleep('nap', HOUR_MS),
-    'a backoff': (task) =>
-      task.step('charge', () => Promise.reject(new Error()), { max_deliver: 2, backoff_ms: 60_000 }),
+    'a backoff': backOff,
     children: (task) => task.runChildren('parts', [{ queue: task.queue, body: 2, delay_ms: HOUR_MS }]),
     'a sleep that is refused inside a step': (task) => task.step('outer', async () => await task.sleep('nap', 1)),
   };
@@ -59,13 +60,20 @@ describe('a step inside withLock()', () => {
     expect([await countHoldersAfter(1000), await countHoldersAfter(2000)]).to.deep.equal([1, 0]);
   });
 
-  it('keeps the lock for a parallel step if a sleep inside another step fails the attempt', async () => {
+  it('keeps the lock only for a parallel step if a sleep inside another step fails the attempt', async () => {
     work((_, task) =>
       client.withLock(name, () =>
         Promise.all([task.step('slow', () => wait(2000)), task.step('outer', async () => await task.sleep('nap', 1))]),
       ),
     );
-    expect(await countHoldersAfter(1000)).to.equal(1);
+    expect([await countHoldersAfter(1000), await countHoldersAfter(2000)]).to.deep.equal([1, 0]);
+  });
+
+  it('releases the lock if the attempt times out during the backoff of a nested step', async () => {
+    work((_, task) => client.withLock(name, () => task.step('outer', async () => await backOff(task))), {
+      limit_ms: 2000,
+    });
+    expect([await countHoldersAfter(1000), await countHoldersAfter(2000)]).to.deep.equal([1, 0]);
   });
 
   it('keeps the lock under which the worker was started', async () => {

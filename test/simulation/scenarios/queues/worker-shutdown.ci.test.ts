@@ -95,6 +95,9 @@ describe('a handler that outlasts a shutdown', () => {
     read: () => holder.cache().get(name),
     'lock wait': () => holder.lock(name).acquire(),
     upload: () => holder.files.put(name, Buffer.alloc(1 << 20)),
+    'near read': () => holder.nearCache().get(name),
+    'wait for a result': () => holder.queue(name).result(2, { wait_ms: 60_000 }),
+    campaign: () => holder.election(name).campaign(1),
   };
   for (const [kind, call] of Object.entries(calls))
     for (const isInFlight of kind === 'write' ? [false] : [false, true])
@@ -110,6 +113,42 @@ describe('a handler that outlasts a shutdown', () => {
         await cluster.result(holder.close());
         expect([await finish(), await code, failures]).to.deep.equal([['charge 0', 'ship 0'], 'CLOSED', []]);
       });
+
+  it('requeues the job if it catches the CLOSED of a download that has begun', async () => {
+    await cluster.result(other.files.put(name, Buffer.alloc(8 << 20)));
+    const stream = holder.files.get(name);
+    await cluster.result(stream.file);
+    let code: string | undefined;
+    const { finish } = await startCharge(async () => {
+      code = await stream.toArray().then(String, ({ code }) => code);
+    });
+    await cluster.result(holder.close());
+    expect([await finish(), code]).to.deep.equal([['charge 0', 'ship 0'], 'CLOSED']);
+  });
+
+  const background: Record<string, () => unknown> = {
+    'a standby candidate': () => void holder.election(name).run(1, () => {}),
+    'a watch': () => holder.cache().watch(name).ready,
+    'an idle worker': () => holder.queue(`${name}:idle`).work(() => {}, { signals: false }).ready,
+    'a registered key': () => holder.cache().register(name, 1),
+  };
+  for (const [kind, start] of Object.entries(background))
+    it(`acknowledges the job if close() interrupts only ${kind}`, async () => {
+      const { finish } = await startCharge(() => {});
+      await cluster.result(other.lock(name).acquire());
+      await cluster.result(Promise.resolve(start()).then(() => holder.close()));
+      expect(await finish()).to.deep.equal(['ship 0']);
+    });
+
+  it("acknowledges the job if close() interrupts only the worker's check for removed jobs", async () => {
+    const { finish } = await startCharge(() => {});
+    for (const id of cluster.ids) cluster.kill(id);
+    await cluster.advance(2500);
+    await cluster.result(holder.close());
+    cluster.start(...cluster.ids);
+    await cluster.advance(5000);
+    expect(await finish()).to.deep.equal(['ship 0']);
+  });
 
   for (const size of [10, 3 << 20])
     it(`stores a result of ${size} bytes after cluster.close()`, async () => {

@@ -58,8 +58,8 @@ describe('an outage that the session survives', () => {
     expect(await runJob({ limit_ms: 20_000 })).to.include({ state: 'dead', failures: 1 });
   });
 
-  /** Returns how a `withLock()` ends whose function calls `last` after the outage. */
-  async function runUnderLock(last: (lock: Lock) => unknown): Promise<string> {
+  /** Starts a `withLock()` whose function calls `last` after an outage. The result stages that, and returns the end. */
+  function startUnderLock(last: (lock: Lock) => unknown): () => Promise<string> {
     const [started, mayEnd] = [new Latch(), new Latch()];
     const outcome = client
       .withLock(name, async (lock) => {
@@ -71,16 +71,45 @@ describe('an outage that the session survives', () => {
         () => 'ok',
         ({ code }: ConcordError) => code,
       );
-    await cluster.result(started.promise);
-    await stopClusterFor(TTL_MS + 1000);
-    mayEnd.resolve();
-    return await cluster.result(outcome);
+    return async () => {
+      await cluster.result(started.promise);
+      await stopClusterFor(TTL_MS + 1000);
+      mayEnd.resolve();
+      return await cluster.result(outcome);
+    };
   }
+  const runUnderLock = (last: (lock: Lock) => unknown) => startUnderLock(last)();
 
   it('lets withLock() succeed, and release the lock, if the function cannot have seen a loss', async () => {
     expect(await runUnderLock(({ token }) => token)).to.equal('ok');
     expect(await cluster.result(client.lock(name).holders())).to.deep.equal([]);
   });
+
+  it('lets withLock() succeed if only an unrelated function has read its signal', async () => {
+    const started = new Latch();
+    void client.withLock(`${name}:other`, ({ signal }) => {
+      signal.throwIfAborted();
+      started.resolve();
+      return new Latch().promise;
+    });
+    await cluster.result(started.promise);
+    expect(await runUnderLock(() => {})).to.equal('ok');
+  });
+
+  const enclosures: Record<string, (inner: (signal: () => unknown) => Promise<void>) => unknown> = {
+    'withLock()': (inner) => client.withLock(`${name}:outer`, (lock) => inner(() => lock.signal)).catch(() => {}),
+    election: (inner) =>
+      void client.election(`${name}:outer`).run(1, ({ signal }) => inner(() => signal), { onError() {} }),
+  };
+  for (const [kind, enclose] of Object.entries(enclosures))
+    it(`fails withLock() if the function has read the signal of an enclosing ${kind}`, async () => {
+      const { promise, resolve } = Promise.withResolvers<ReturnType<typeof startUnderLock>>();
+      enclose((readSignal) => {
+        resolve(startUnderLock(readSignal));
+        return new Latch().promise;
+      });
+      expect(await (await cluster.result(promise))()).to.equal('LOCK_LOST');
+    });
 
   const failures: Record<string, { prepare?: () => unknown; last?: (lock: Lock) => unknown }> = {
     'the function has read the signal': { last: ({ signal }) => signal },
@@ -89,18 +118,6 @@ describe('an outage that the session survives', () => {
     'a call on the lock was refused': { last: (lock) => lock.convert('s').catch(() => {}) },
     'a listener has got the loss': { prepare: () => client.onLockNews(() => {}) },
     'the client has released another hold': { prepare: () => cluster.result(client.lock(`${name}:2`).acquire()) },
-    'another function has read its signal': {
-      prepare: () => {
-        const started = new Latch();
-        const hold = ({ signal }: Lock) => {
-          signal.throwIfAborted();
-          started.resolve();
-          return new Latch().promise;
-        };
-        void client.withLock(`${name}:outer`, hold);
-        return cluster.result(started.promise);
-      },
-    },
     'the lock was revoked': { last: () => client.command('lock.revoke', [name, 0]) },
     'the client has closed': { last: () => void client.close() },
   };
