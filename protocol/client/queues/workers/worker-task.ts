@@ -411,6 +411,8 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
       this.#rejectAttempt?.(error);
       return;
     }
+    // In an outage, the extension can stay in flight beyond the job timeout.
+    if (this.#jobTimeout_ms > 0) this.#setTimer(this.#jobDeadline_ms - now_ms);
     try {
       // An extension succeeds even after the visibility timeout, unless the job was redelivered. `limit_ms` still
       // applies.

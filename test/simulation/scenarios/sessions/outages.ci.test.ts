@@ -58,6 +58,21 @@ describe('an outage that the session survives', () => {
     expect(await runJob({ limit_ms: 20_000 })).to.include({ state: 'dead', failures: 1 });
   });
 
+  it('enforces limit_ms while the worker waits for the confirmation of its delivery', async () => {
+    const [queue, started] = [client.queue(name), new Latch()];
+    await cluster.result(queue.settings({ max_deliver: 1, keep_completed: 1 }));
+    const { id } = await cluster.result(queue.produce(1));
+    const handler = () => {
+      started.resolve();
+      return new Promise<void>((resolve) => cluster.processOf(name).after(20_100, resolve));
+    };
+    void queue.work(handler, { signals: false, onFailure() {}, limit_ms: 20_000 }).catch(() => {});
+    await cluster.result(started.promise);
+    await stopClusterFor(25_000);
+    await cluster.advance(5000);
+    expect(await cluster.result(queue.get(id))).to.include({ state: 'dead', failures: 1 });
+  });
+
   /** Starts a `withLock()` whose function calls `last` after an outage. The result stages that, and returns the end. */
   function startUnderLock(last: (lock: Lock) => unknown): () => Promise<string> {
     const [started, mayEnd] = [new Latch(), new Latch()];
