@@ -12,7 +12,7 @@ import { type Activity, ignore, type Outage } from './outage.js';
 export const HOLDER_KINDS = ['unaware', 'watchful', 'expired', 'revoked'] as const;
 type HolderKind = (typeof HOLDER_KINDS)[number];
 
-/** The holder needs its own client, because a loss that one function can see fails all calls of that client. */
+/** The holder needs its own client, because the release of a lost hold fails the other calls of that client. */
 export function startHolder(outage: Outage, kind: HolderKind, client: Cluster, rival: Cluster): Activity {
   const { cluster, dice } = outage;
   const names = dice.pick([[kind], [kind, `${kind}:2`]]);

@@ -1,5 +1,6 @@
 /** Workload of code under `withLock()`, `election.run()` and message groups, whose clients close while it runs. */
 import { decodeEntry } from '../../../../node/engine/log-entries.js';
+import type { LockHandle } from '../../../../protocol/client/locks/lock-handle.js';
 import type { Cluster, Lock, LockContext, Task } from '../../../../protocol/client/types.js';
 import { type CallChecker, SLOWEST_CLOCK_RATE } from '../../checkers/call-checker.js';
 import { InvariantViolation } from '../../checkers/invariant-violation.js';
@@ -11,6 +12,9 @@ import type { FeatureContext } from './context.js';
 /** A holder learns of a revocation too late to prevent an overlap, so this lock is exempt from the exclusion checks. */
 const REVOCABLE_LOCK = 'revocable';
 const LOCKS = ['a', 'b', 'c', 'd', REVOCABLE_LOCK] as const;
+/** The functions under this lock wait for an outage, which few others run long enough to meet. */
+const SLOW_LOCK = 'slow';
+const SLOW_WAIT_MS_MAX = 10_000;
 const QUEUE_NAME = 'guarded';
 const MESSAGE_GROUPS = ['group 1', 'group 2', 'group 3'] as const;
 /** Outlasts the default `drain_ms`. */
@@ -33,13 +37,15 @@ interface GuardedRun {
   /** The locks, or the message group. */
   readonly names: readonly string[];
   /** Undefined for a handler, whose access to its signal decides whether its job is acknowledged. */
-  readonly signal: AbortSignal | undefined;
+  readonly signal: Pick<AbortSignal, 'aborted'> | undefined;
   /** The earliest time at which `hold_ms` can end the hold. */
   readonly expiresAt: number;
   /** The earliest time at which the minimum hold can end. */
   readonly minHoldEndsAt: number;
   /** Set if the client began to close during the run. */
   closedAt?: number;
+  /** True if another holder has entered one of the locks during the run. */
+  hasRival?: boolean;
 }
 
 export class GuardWorkload implements ClientWorkload {
@@ -208,8 +214,9 @@ export class GuardWorkload implements ClientWorkload {
 
   async #withLock(client: Cluster, outer?: GuardedRun): Promise<void> {
     const { dice, cluster } = this.#context;
-    const first = dice.pick(LOCKS);
-    const names = [...new Set([first, dice.happens(0.3) ? dice.pick(LOCKS) : first])];
+    const isSlow = outer === undefined && dice.happens(0.15);
+    const first = isSlow ? SLOW_LOCK : dice.pick(LOCKS);
+    const names = [...new Set([first, !isSlow && dice.happens(0.3) ? dice.pick(LOCKS) : first])];
     const hold_ms = outer === undefined && dice.happens(0.15) ? dice.pick([300, 3000]) : 0;
     const canHaveMinHold = this.#usesMinHolds && outer === undefined && hold_ms === 0;
     const min_hold_ms = canHaveMinHold && dice.happens(0.15) ? dice.pick([300, 3000]) : 0;
@@ -218,9 +225,15 @@ export class GuardWorkload implements ClientWorkload {
       expiresAt: outer?.expiresAt ?? (hold_ms > 0 ? earliestEnd(hold_ms) : Number.POSITIVE_INFINITY),
       minHoldEndsAt: min_hold_ms > 0 ? earliestEnd(min_hold_ms) - TIMER_EARLY_MS_MAX : 0,
     };
+    let run: GuardedRun | undefined;
+    let wasLost = false;
     const guarded = async (lock: Lock) => {
+      // Only a function that does not read its signal can succeed after a suspension of its session.
+      const signal = isSlow || dice.happens(0.5) ? peekAtLoss(lock) : lock.signal;
       const expiredAt = cluster.time.now() + hold_ms / SLOWEST_CLOCK_RATE + 1;
-      await this.#execute({ ...this.#createRun(client, names, lock.signal), ...terms, owner: lock.context }, lock);
+      run = { ...this.#createRun(client, names, signal), ...terms, owner: lock.context };
+      await this.#execute(run, lock);
+      wasLost = signal.aborted;
       if (hold_ms === 0 || cluster.time.now() < expiredAt) return;
       if (!lock.signal.aborted) this.#fail(`the signal of ${client.clientId} for ${names} has outlasted hold_ms`);
       this.#context.recordCoverage('function that outlasts hold_ms');
@@ -233,12 +246,15 @@ export class GuardWorkload implements ClientWorkload {
       min_hold_ms,
       ...(outer?.owner && { context: outer.owner }),
     };
-    await this.#call(client, `withLock ${names} ${JSON.stringify(request)}`, (options) =>
+    const { code } = await this.#call(client, `withLock ${names} ${JSON.stringify(request)}`, (options) =>
       client.withLock(names.length === 1 ? first : names, guarded, { ...options, ...request, onError: ignore }),
     );
+    if (code !== 'ok') return;
+    if (run?.hasRival) this.#fail(`withLock() of ${client.clientId} has succeeded, but ${names} had another holder`);
+    if (wasLost) this.#context.recordCoverage('function that succeeds after an unseen loss');
   }
 
-  #createRun(client: Cluster, names: readonly string[], signal: AbortSignal | undefined): GuardedRun {
+  #createRun(client: Cluster, names: readonly string[], signal: GuardedRun['signal']): GuardedRun {
     const unlimited = { expiresAt: Number.POSITIVE_INFINITY, minHoldEndsAt: 0 };
     return { client, session: client.session.id, owner: undefined, names, signal, ...unlimited };
   }
@@ -261,6 +277,7 @@ export class GuardWorkload implements ClientWorkload {
       );
     await context.sleep(dice.between(0, dice.pick([20, 500, 500, 1.5 * this.#ttl_ms])), client);
     if (run.signal === undefined && dice.happens(0.02)) await context.sleep(LONG_HANDLER_MS, client);
+    if (names.includes(SLOW_LOCK)) await this.#waitOutSuspension(run);
     this.#running.delete(run);
     cluster.note(`${client.clientId} leaves ${names}`);
     if (run.closedAt === undefined || this.#hasExpired(run)) return;
@@ -268,6 +285,16 @@ export class GuardWorkload implements ClientWorkload {
     context.recordCoverage(`${kind} that ends after close()`);
     if (cluster.time.now() > run.closedAt + this.#ttl_ms)
       context.recordCoverage(`${kind} that outlasts close() by a TTL`);
+  }
+
+  async #waitOutSuspension({ client, signal }: GuardedRun): Promise<void> {
+    for (const isReached of [() => signal?.aborted, () => client.session.state === 'open'])
+      for (
+        let ms = 0;
+        ms < SLOW_WAIT_MS_MAX && !isReached() && !this.isClosing(client.clientId);
+        ms += POLL_INTERVAL_MS
+      )
+        await this.#context.sleep(POLL_INTERVAL_MS, client);
   }
 
   #checkEntry(run: GuardedRun): void {
@@ -278,6 +305,7 @@ export class GuardWorkload implements ClientWorkload {
       const entry = `${run.client.clientId} has entered ${name}`;
       for (const other of this.#running) {
         if (!other.names.includes(name) || !isRival(other) || now >= other.expiresAt) continue;
+        other.hasRival = true;
         if (other.signal?.aborted === false) this.#fail(`${entry}, which ${other.client.clientId} still holds`);
         if (!this.#hasExpired(other) && !this.#hasExpired(run))
           this.#fail(`${entry} while the code of ${other.client.clientId} runs, whose session has not expired`);
@@ -299,6 +327,15 @@ export class GuardWorkload implements ClientWorkload {
       return decoded?.kind === 'expire' && decoded.sessions.includes(session);
     });
   }
+}
+
+/** Shows the checks what the signal would, without the client noting that the function can have seen a loss. */
+function peekAtLoss(lock: Lock): Pick<AbortSignal, 'aborted'> {
+  return {
+    get aborted() {
+      return (lock as LockHandle).holdState.state === 'lost';
+    },
+  };
 }
 
 /** Without an `onError` handler, each outage would emit a process warning. */

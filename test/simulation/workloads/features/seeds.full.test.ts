@@ -10,6 +10,7 @@ const REQUIREMENT_BY_WORKLOAD: Readonly<Partial<Record<FeatureName, (config: See
   jobs: ({ compare_ms }) => compare_ms !== 0,
   retries: ({ compare_ms }) => compare_ms === 0,
   bullmq: ({ usesBullMQBackend = false }) => usesBullMQBackend,
+  guards: ({ ttl_ms, faults }) => ttl_ms <= 2000 && faults.includes('power cut of all'),
 };
 
 const IDLE_TIMER_CHECK_NAMES = [
@@ -178,6 +179,7 @@ const CHECKS_BY_WORKLOAD: Readonly<Record<FeatureName, readonly string[]>> = {
     'handler that ends after close()',
     'function that outlasts hold_ms',
     'function after a minimum hold',
+    'function that succeeds after an unseen loss',
     'leader whose client has closed',
   ],
   'large-jobs': ['delivered body in chunks', 'read body in chunks', 'read result in chunks'],
