@@ -77,8 +77,10 @@ export class ReturningClients {
   #countClients(ids: readonly number[]): { returned: number; missing: number } {
     const { groups, network } = this.#sources;
     const connectionsByName = new Map<string, number>();
-    for (const { name, isKeepaliveThread } of network.clients.all())
-      if (!isKeepaliveThread) connectionsByName.set(name, (connectionsByName.get(name) ?? 0) + 1);
+    // A relayed connection breaks when its relay restarts, which can be the next step of the rolling restart.
+    for (const { name, isKeepaliveThread, origin } of network.clients.all())
+      if (!isKeepaliveThread && origin?.claimed_address == null)
+        connectionsByName.set(name, (connectionsByName.get(name) ?? 0) + 1);
     const names = ids.flatMap((id) => groups.sessions.find(id)?.client ?? []);
     let returned = 0;
     for (const name of names) {

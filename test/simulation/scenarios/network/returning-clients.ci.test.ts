@@ -108,6 +108,19 @@ describe('readiness after a restart under a fleet of clients', () => {
     expect(await status()).to.not.have.property('awaited_clients');
   });
 
+  it('does not count clients that have returned through a relay', async () => {
+    await start(3);
+    await restartWithoutClients();
+    for (const name of fleet.names) {
+      cluster.network.block(name, 'n3');
+      cluster.processOf(name).resume();
+    }
+    await cluster.until(() => fleet.countConnectedTo('n3') === 0, STEP_TIMEOUT_MS);
+    await cluster.until(() => fleet.countConnectedTo('n3') === 3, STEP_TIMEOUT_MS);
+    expect(reasonOf('n3')).to.equal('the node is waiting for 3 clients to reconnect');
+    await untilReady(['n3']);
+  });
+
   it('does not wait if the cluster has no clients', async () => {
     await start(0);
     await restart('n3');
