@@ -218,9 +218,7 @@ describe('failure tolerance reported by `status`', () => {
 
   it('accounts for files, which need a majority of all members', () => {
     const scenario = { shardVoters: 'n1 n2 n3', coordinationVoters: 'n1 n2 n3', downNodes: 'n4 n5' };
-    expect(toleranceLines(scenario).at(-1)).to.equal(
-      'with the nodes that are up now, survives no further node failure',
-    );
+    expect(toleranceLines(scenario)[0]).to.match(/^survives no node failure now, and 1 once all nodes are healthy /);
   });
 
   it('names the nodes without a zone, and the number of zones needed', () => {

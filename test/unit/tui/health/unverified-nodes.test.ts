@@ -2,6 +2,7 @@
 import { expect } from 'chai';
 import { computeTolerance } from '../../../../protocol/schema/failure-tolerance.js';
 import type { NodeState } from '../../../../protocol/schema/node-state.js';
+import { formatToleranceLines } from '../../../../tui/commands/definitions/cluster/tolerance-text.js';
 import type { ClusterStatus } from '../../../../tui/health/cluster-status.js';
 import { describeProblems } from '../../../../tui/health/problems.js';
 import { diagnoseCluster } from '../../../../tui/tools/doctor/findings.js';
@@ -43,6 +44,16 @@ for (const [title, change, problem, severity] of [
 
     it('counts as failed for the tolerance', () => {
       expect(computeTolerance(status)).to.include({ node_failures: 1, node_failures_left: 0 });
+    });
+
+    it('counts as failed in each line of `status`', () => {
+      const nodes = status.members.map(({ id }) => ({ id, zone: id }));
+      const tolerance = { ...computeTolerance(status), zone_failures: 1, zone_failures_left: 0 };
+      expect(formatToleranceLines(tolerance, nodes)).to.deep.equal([
+        'survives no node failure now, and 1 once all nodes are healthy (3 nodes)',
+        'survives no zone failure now, and 1 once all nodes are healthy (zones n1, n2 and n3)',
+        'cache writes with `memory` durability survive no node failure now, and 1 once all nodes are healthy',
+      ]);
     });
 
     it('is not reported as a lost quorum, even together with another such node', () => {

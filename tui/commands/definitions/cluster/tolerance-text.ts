@@ -27,28 +27,24 @@ export function formatToleranceLines(
   return [
     describeNodeTolerance(tolerance, nodes.length),
     describeZoneTolerance(tolerance, nodes),
-    `cache writes with \`memory\` durability survive ${formatFailures(tolerance.memory_write_failures, 'node')}`,
-    ...describeRemainingTolerance(tolerance),
+    describeMemoryTolerance(tolerance),
   ].map((line) => place.render(line));
 }
 
-function describeRemainingTolerance({
+function describeMemoryTolerance({
+  memory_write_failures,
   node_failures,
   node_failures_left,
-  zone_failures,
-  zone_failures_left,
-}: FailureTolerance): string[] {
-  if (node_failures_left === node_failures && zone_failures_left === zone_failures) return [];
-  const zones = zone_failures_left === null ? '' : ` and ${formatFailures(zone_failures_left, 'further zone')}`;
-  return [
-    `with the nodes that are up now, survives ${formatFailures(node_failures_left ?? 0, 'further node')}${zones}`,
-  ];
+}: FailureTolerance): string {
+  // Too few copies of files lower both figures, but do not endanger the cache.
+  const left = node_failures_left === node_failures ? null : node_failures_left;
+  return `cache writes with \`memory\` durability survive ${formatFailures(memory_write_failures, left, 'node')}`;
 }
 
 function describeNodeTolerance(tolerance: FailureTolerance, memberCount: number): Text {
   const { replicas, node_failures } = tolerance;
   const factor = replicas === null ? '' : `, replication factor ${replicas}`;
-  const summary = `survives ${formatFailures(node_failures, 'node')} (${pluralize(memberCount, 'node')}${factor})`;
+  const summary = `survives ${formatFailures(node_failures, tolerance.node_failures_left, 'node')} (${pluralize(memberCount, 'node')}${factor})`;
   if (tolerance.limited_by_files) return advice`${summary}; files have too few copies: see ${suggest('health')}`;
   if (replicas === null) return summary;
   const goal = node_failures + 1;
@@ -68,7 +64,7 @@ function describeZoneTolerance(tolerance: FailureTolerance, nodes: readonly Zone
   const unzoned = nodes.filter(({ zone }) => zone === null).map(({ id }) => id);
   const unzonedNote =
     unzoned.length === 0 ? '' : `; no zone is set on ${formatNames(unzoned)}: each counts as its own zone`;
-  const summary = `survives ${formatFailures(zone_failures, 'zone')} (${zones.length === 1 ? 'zone' : 'zones'} ${formatList(zones)}${unzonedNote})`;
+  const summary = `survives ${formatFailures(zone_failures, tolerance.zone_failures_left, 'zone')} (${zones.length === 1 ? 'zone' : 'zones'} ${formatList(zones)}${unzonedNote})`;
   if (replicas === null || tolerance.limited_by_files) return summary;
   const sizes = domainSizes(
     nodes.map(({ id }) => id),
@@ -81,6 +77,9 @@ function describeZoneTolerance(tolerance: FailureTolerance, nodes: readonly Zone
   return `${summary}; one zone has half or more of a shard's replicas: even out the zones, or use 3 replicas`;
 }
 
-function formatFailures(count: number, kind: string): string {
-  return count === 0 ? `no ${kind} failure` : pluralize(count, `${kind} failure`);
+/** Begins with what is `left` now, so that no line promises what only a healthy cluster survives. */
+function formatFailures(ifHealthy: number, left: number | null, kind: string): string {
+  const count = Math.min(ifHealthy, left ?? ifHealthy);
+  const failures = count === 0 ? `no ${kind} failure` : pluralize(count, `${kind} failure`);
+  return count === ifHealthy ? failures : `${failures} now, and ${ifHealthy} once all nodes are healthy`;
 }
