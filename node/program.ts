@@ -245,7 +245,7 @@ async function main(args: readonly string[]): Promise<void> {
             incarnation: String(fields['incarnation']),
           };
       },
-      onIdentity: usesClusterRecord(config) ? createClusterRecorder(config.data, onRecordError) : undefined,
+      onIdentity: usesClusterRecord(config) ? createClusterRecorder(config, onRecordError) : undefined,
       onListening: (address) => supervisor?.send({ ready: address, pid: process.pid }),
       onListenError: (listenError) => fail(portError(config.listen, listenError)),
       fatal: fail,

@@ -24,7 +24,7 @@ import { type Identity, identityPath, readIdentity } from '../../storage/identit
 import { FINGERPRINT_FILE, ORIGIN_FILE } from '../../storage/node-files.js';
 import type { NodeConfig, ResolvedConfig } from '../config/config.js';
 import { MissingDataError } from '../config/exit-codes.js';
-import { findClusterRecord } from './cluster-record.js';
+import { findClusterRecord, mayHaveRunWith } from './cluster-record.js';
 import { fromCallback } from './join.js';
 
 /** The header of a settings file from `concord-node setup`. Release 0.2.0 wrote it without `bootstrap: false`. */
@@ -45,17 +45,27 @@ export function checkBootstrap({ config, origins }: Pick<ResolvedConfig, 'config
   if ([origins.peers, origins.from].some(isFromSetup) && (origins.bootstrap === 'default' || !config.bootstrap))
     throw lostDataError(config, 'its cluster was already bootstrapped by `concord-node setup`');
   if (!config.bootstrap) throw lostDataError(config, 'the setting `bootstrap` is false');
-  if (config.from !== '' && wasRestored(config)) {
+  const restoreLogs = config.from !== '' && wasRestored(config) ? [restoreLogPath(config.from)] : [];
+  const record = findBlockingRecord(config);
+  if (record !== null) {
+    const goal = config.from === '' ? 'start afresh with a new, empty cluster' : 'restore the backup as a new cluster';
+    const paths = [record, ...restoreLogs].map((path) => shellQuotePath(path)).join(' ');
+    const advice = `To ${goal}, run this command and start the node again:\n  rm ${paths}`;
+    throw lostDataError(config, 'that path has belonged to a cluster of several nodes', advice);
+  }
+  if (restoreLogs.length > 0) {
     const advice = `To restore the backup as a new cluster, delete ${restoreLogPath(config.from)}.`;
     throw lostDataError(config, `it was started there with ${config.from} before`, advice);
   }
-  // A restore deliberately replaces a cluster, and has its own record.
-  const isAlone = config.from === '' && config.peers.size === 1;
-  const record = isAlone && usesClusterRecord(config) ? findClusterRecord(config.data) : null;
-  if (record !== null) {
-    const advice = `To start afresh with a new, empty cluster, run this command and start the node again:\n  rm ${shellQuotePath(record)}`;
-    throw lostDataError(config, 'that path has belonged to a cluster of several nodes', advice);
-  }
+}
+
+/** Returns the record that forbids the node to bootstrap alone, or null. */
+function findBlockingRecord(config: NodeConfig): string | null {
+  const record = usesClusterRecord(config) ? findClusterRecord(config.data) : null;
+  if (record === null) return null;
+  // A new value of `from` is a deliberate restore, which replaces the recorded cluster. The old value is a restart.
+  const isBlocked = config.from === '' ? config.peers.size === 1 : mayHaveRunWith(record, config.from);
+  return isBlocked ? record : null;
 }
 
 /** False in a local, temporary or test cluster, whose supervisor keeps track of the nodes' data itself. */

@@ -3,11 +3,12 @@
  * the data disk, so a node that would bootstrap alone can tell a lost disk from its first start.
  */
 import { createHash } from 'node:crypto';
-import { existsSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { dirname, isAbsolute, join } from 'node:path';
 import { createDirectory, syncDirectoryIfSupported } from '../../../protocol/platform/durable-directory.js';
 import type { Identity } from '../../storage/identity.js';
+import type { NodeConfig } from '../config/config.js';
 
 const NAME_LENGTH = 32;
 
@@ -46,18 +47,31 @@ export function removeClusterRecord(data: string, stateHome?: string): void {
   if (path !== null) rmSync(path);
 }
 
+/** True if the node last ran with this value of the setting `from`, or if the record is too damaged to rule that out. */
+export function mayHaveRunWith(record: string, from: string): boolean {
+  try {
+    return JSON.parse(readFileSync(record, 'utf8')).from === from;
+  } catch {
+    return true;
+  }
+}
+
 /** Returns a listener for the node's identities, which tries once to write the record when another member appears. */
-export function createClusterRecorder(data: string, onError: (error: Error) => void): (identity: Identity) => void {
+export function createClusterRecorder(
+  { data, from }: Pick<NodeConfig, 'data' | 'from'>,
+  onError: (error: Error) => void,
+): (identity: Identity) => void {
   let hasTried = false;
   return ({ bootstrapped, members, node, cluster }) => {
     if (hasTried || !bootstrapped || Object.keys(members).length === 0) return;
     hasTried = true;
-    if (findClusterRecord(data) !== null) return;
     try {
       const path = recordPath(data);
+      // The contents other than `from` are for an operator.
+      const text = `${JSON.stringify({ data, node, cluster, from })}\n`;
+      if (existsSync(path) && readFileSync(path, 'utf8') === text) return;
       createDirectory(dirname(path));
-      // Only the file's existence counts. Its contents are for an operator.
-      writeFileSync(path, `${JSON.stringify({ data, node, cluster })}\n`, { flush: true });
+      writeFileSync(path, text, { flush: true });
       syncDirectoryIfSupported(dirname(path));
     } catch (error) {
       onError(error as Error);

@@ -57,9 +57,9 @@ describe('a node with an empty data directory', () => {
     checkBootstrap(loadSettings('bootstrap: false\njoin: [127.0.0.1:7102]\n'));
   });
 
-  function recordMembers(members: Record<string, string>, bootstrapped = true): string | null {
+  function recordMembers(members: Record<string, string>, bootstrapped = true, from = ''): string | null {
     const data = join(directory, 'data');
-    createClusterRecorder(data, (error) => expect.fail(error.message))({
+    createClusterRecorder({ data, from }, (error) => expect.fail(error.message))({
       ...newIdentity('concord', 'n1', 'a'),
       bootstrapped,
       members,
@@ -76,13 +76,29 @@ describe('a node with an empty data directory', () => {
     expect(() => checkBootstrap(loadSettings(PEERS_SETTING))).to.throw(`rm ${record}`);
   });
 
-  it('ignores that record if it joins, restores, has other initial members or has a supervisor', () => {
+  it('ignores that record if it joins, restores another backup, has other initial members or has a supervisor', () => {
     recordMembers({ n2: 'b' });
     const severalPeers = 'peers: { n1: 127.0.0.1:7101, n2: 127.0.0.1:7102 }\n';
     for (const settings of ['join: [127.0.0.1:7102]\n', `${PEERS_SETTING}from: /monday.backup\n`, severalPeers])
       checkBootstrap(loadSettings(settings));
     const resolved = loadSettings(PEERS_SETTING);
     checkBootstrap({ ...resolved, config: { ...resolved.config, supervisor_fd: 3 } });
+  });
+
+  it('does not repeat the restore that began a cluster of several nodes, although the backup has no record', () => {
+    recordMembers({ n2: 'b' });
+    const record = recordMembers({ n2: 'c' }, true, '/monday.backup');
+    expect(() => checkBootstrap(loadSettings('from: /monday.backup\n'))).to.throw(`rm ${record}`);
+    checkBootstrap(loadSettings('from: /tuesday.backup\n'));
+  });
+
+  it('prints one command that deletes the records of both the data path and the backup', () => {
+    const backup = join(directory, 'monday.backup');
+    writeFileSync(backup, '');
+    const resolved = loadSettings(`from: ${backup}\n`);
+    recordRestore(resolved.config);
+    const record = recordMembers({ n2: 'b' }, true, backup);
+    expect(() => checkBootstrap(resolved)).to.throw(`rm ${record} ${backup}.restored`);
   });
 
   it('does not restore a backup twice into the same directory', () => {
