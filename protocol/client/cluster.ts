@@ -171,6 +171,12 @@ export class Client implements Cluster {
     return this.#connection.sessionKeeper.keep(false);
   }
 
+  /** Lets the BullMQ backend send the last commands of an open session in `close`. Not part of the public `Cluster`. */
+  onDraining(send: () => void): void {
+    const { session } = this.#connection;
+    this.#connection.watch({ onDraining: () => void (session.isOpen && send()) });
+  }
+
   /** Opens the session before a call needs it. Not part of the public `Cluster`. */
   openSession(): void {
     this.#connection.session.ensureOpen();

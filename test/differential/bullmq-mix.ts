@@ -1,12 +1,12 @@
 /** Adds BullMQ's operations to the job mix, so that both APIs act on the same jobs while caches hold BullMQ's keys. */
 import { expect } from 'chai';
 import { encodeSweepEntry, encodeTickEntry } from '../../node/engine/log-entries.js';
-import { RULES_V6, RULES_V7, RULES_V10 } from '../../node/engine/rules.js';
+import { RULES_V6, RULES_V7, RULES_V10, RULES_V11 } from '../../node/engine/rules.js';
 import { CoherenceService } from '../../node/services/cache/coherence-service.js';
 import { BullMQService } from '../../node/services/queues/bullmq/bullmq-service.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../protocol/schema/operations.js';
-import { toPairs } from '../../protocol/schema/primitives/named-values.js';
+import { fromPairs, toPairs } from '../../protocol/schema/primitives/named-values.js';
 import { HELD_LINE_STATE, TAKE_MODE } from '../../protocol/schema/services/cache.js';
 import {
   BULLMQ_STATES,
@@ -35,7 +35,7 @@ const IDS = ['x', 'y'];
 const LEVELS = [0, 0, 5, 9, 10, 2000];
 const PAGES_MAX = 2000;
 const JOB_TABLES =
-  /^(bullmq|transactions|queues\.(positions(?!\.counter)|chunks(?!\.readers)|flows|successors|results|states|logs|windows|unique|identities|finished(?!\.sequences)|produced|retained|dead_errors|retry_errors))/;
+  /^(bullmq|transactions|queues\.(closing_sessions|sessionless|positions(?!\.counter)|chunks(?!\.readers)|flows|successors|results|states|logs|windows|unique|identities|finished(?!\.sequences)|produced|retained|dead_errors|retry_errors))/;
 
 /** Returns the operations and actions that have succeeded or waited. @throws DifferentialFailure */
 export function runBullMQMix(
@@ -76,6 +76,7 @@ export class BullMQClients {
     if (random.chance(0.2)) this.#schedule(queue);
     for (let i = random.below(3); i > 0; i--) this.#work(queue);
     for (let i = random.below(3); i > 0; i--) this.#change(queue);
+    if (pair.rulesVersion >= RULES_V11 && random.chance(0.1)) this.#endWorker(queue);
     if (random.chance(0.25)) this.#spawn();
     if (random.chance(0.15)) this.#manage(queue);
     if (random.chance(0.2)) this.#send('bullmq.manage', queue, STALLED_CHECK);
@@ -289,6 +290,19 @@ export class BullMQClients {
     if (fetched !== undefined) for (const [, action] of settlements) this.observed.add(`settle ${action}`);
     if (typeof fetched === 'object')
       for (const [id, , delivery] of random.subset(fetched, 0.5)) receipts.push({ queue, session, id, delivery });
+  }
+
+  /** Ends the session of an active job, by expiry or after its client has closed. */
+  #endWorker(queue: string): void {
+    const { clients } = this.#shared.workload;
+    const id = this.#pickJob(queue, 'active');
+    const session = fromPairs(this.#send('queue.why', queue, [['id', id]]) ?? []).session;
+    if (session === undefined) return;
+    if (this.#random.chance(0.3)) this.#send('bullmq.close', queue, [], session);
+    clients.propose(encodeSweepEntry(clients.sessionIdBound, [session]), () => `sweep ${session}`);
+    clients.forgetSessions([session]);
+    clients.openSession();
+    if (fromPairs(this.#send('queue.why', queue, [['id', id]]) ?? []).kept_lock_ms) this.observed.add('kept lock');
   }
 
   #spawn(): void {

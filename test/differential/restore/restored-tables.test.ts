@@ -39,6 +39,7 @@ const LEFT_OUT: Readonly<Record<string, string>> = {
     cache.bindings`,
   'it belongs to sessions or deliveries, which have ended': `lanes outcomes marks lanes.ended queues.waiters
     queues.listeners queues.arrivals queues.loans queues.ended_sessions queues.deferred queues.notified queues.woken
+    queues.closing_sessions
     queues.removals queues.reruns queues.sessionless queues.groups.holds queues.chunks.leases queues.chunks.readers
     queues.chunks.event_results bullmq.uploads bullmq.staged bullmq.tokens transactions transactions.foreign
     transactions.deferred revocations.waits revocations.holds cache.lines cache.deferred cache.releases cache.targets

@@ -20,7 +20,7 @@ describe('a replica that is rebuilt while BullMQ and native clients share jobs',
         'bullmq.reserve result',
         'queue.spawn result',
       ],
-      ...['bullmq.add pending', 'bullmq.schedule pending'],
+      ...['bullmq.add pending', 'bullmq.schedule pending', 'bullmq.close result', 'kept lock'],
     ]);
     for (let seed = 0; seed < SEEDS.min || (unseen.size > 0 && seed < SEEDS.max); seed++)
       for (const call of withTrace(() => runBullMQMix(seed))) unseen.delete(call);

@@ -119,7 +119,7 @@ describe('the BullMQ backend', () => {
     expect((await worker.getNextJob('token', { block: false }))?.name).to.equal('native');
   });
 
-  it('reruns the job of a killed worker process when its session ends, long before its lock would', async () => {
+  it('reruns the job of a killed worker process when its lock expires, without a stalled check', async () => {
     const app = createApp();
     // With native quarantine, the job would wait for a client that has no active job.
     await app.add('busy');
@@ -130,13 +130,13 @@ describe('the BullMQ backend', () => {
       const { createBullMQBackend } = await import(${JSON.stringify(BACKEND_URL)});
       const cluster = await connect({ nodes: ${JSON.stringify(nodes.addresses)}, ttl_ms: 2000, timeout_ms: 30000 });
       const hang = () => new Promise(() => console.log('started'));
-      new Worker('${app.name}', hang, { connection: {}, lockDuration: ${HOUR_MS} }, createBullMQBackend(cluster));`);
+      new Worker('${app.name}', hang, { connection: {}, lockDuration: 6000 }, createBullMQBackend(cluster));`);
     try {
       await program.waitForOutput('started');
     } finally {
       program.process.kill('SIGKILL');
     }
-    app.worker(async () => 'done');
+    app.worker(async () => 'done', { skipStalledCheck: true });
     expect(await app.reach('a', 'completed')).to.include({ returnvalue: 'done', attemptsMade: 1, stalledCounter: 1 });
   });
 

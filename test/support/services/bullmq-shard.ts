@@ -44,6 +44,12 @@ export class BullMQShard {
     return this.send('bullmq.work', [NOW, [], [['most', most]]]) as Exclude<ResultOf<'bullmq.work'>, number>;
   }
 
+  /** Confirms the arrival of the fetched jobs, as any later command of the session does. */
+  confirm(): this {
+    this.settle();
+    return this;
+  }
+
   settle(...settlements: BullMQSettlement[]) {
     return this.send('bullmq.work', [NOW, settlements, []]);
   }

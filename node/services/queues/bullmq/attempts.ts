@@ -10,7 +10,7 @@ import type {
 import { BULLMQ_SERVICE, type REFUSALS } from '../../../../protocol/schema/services/queues/bullmq.js';
 import { bullMQKeyOf, countersOf, workerIdOf } from '../../../../protocol/schema/services/queues/bullmq-format.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
-import { RULES_V7, RULES_V8, RULES_V10 } from '../../../engine/rules.js';
+import { RULES_V7, RULES_V8, RULES_V10, RULES_V11 } from '../../../engine/rules.js';
 import {
   type Command,
   type Effects,
@@ -26,6 +26,7 @@ import { STATES } from '../../messages/state-bits.js';
 import { releaseJob } from '../consumers/settlement.js';
 import type { JobKey } from '../core/job-feature.js';
 import type { JobRowCodec } from '../core/job-table.js';
+import { NO_SESSION } from '../delivery/sessionless-deliveries.js';
 import { CONSUME_MODES } from '../delivery/unconfirmed-deliveries.js';
 import { WHOLE_QUEUE } from '../events/lifecycle-events.js';
 import { isSameJob } from '../flows/open-flows.js';
@@ -78,6 +79,8 @@ export class Attempts {
     if (stored?.delivery === current) return stored.token === token ? undefined : 'lockMismatch';
     // A worker fetches jobs before BullMQ generates their tokens, so only the token's worker can be verified.
     const worker = at.rulesVersion >= RULES_V7 && delivery === undefined ? workerIdOf(token ?? '') : undefined;
+    // The worker's key has ended with its session. On the first delivery, no other worker can have had a token.
+    if (worker && holder === NO_SESSION && current === 1 && at.rulesVersion >= RULES_V11) return undefined;
     return worker && this.#jobs.keys.isBoundTo(bullMQKeyOf(queue, 'worker', worker), holder)
       ? undefined
       : 'lockMismatch';

@@ -16,7 +16,7 @@ import type {
   ProposedCommand,
   Wakeup,
 } from '../../../engine/service.js';
-import { rejection, result } from '../../../engine/service.js';
+import { encodeResult, rejection, result } from '../../../engine/service.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import type { BlockedKey } from '../../transactions/direct-keys.js';
 import type { TransactionService } from '../../transactions/transaction-service.js';
@@ -66,6 +66,10 @@ export class BullMQService implements GroupService<typeof BULLMQ_SERVICE> {
       'bullmq.stage': (argument, command, at, effects) =>
         this.#run(command, at, effects, (context) => this.#uploads.stage(argument, context)),
       'bullmq.work': (argument, command, at, effects) => this.#work(argument, command, at, effects),
+      'bullmq.close': (_, { session }) => {
+        queues.consumers.endedSessions.markClosing(session);
+        return encodeResult(true);
+      },
       'bullmq.change': this.#withKeys('bullmq.change', (argument, context) => changes.change(argument, context)),
       'bullmq.manage': this.#withKeys('bullmq.manage', (argument, context) => bulkCalls.manage(argument, context)),
       'bullmq.schedule': this.#withKeys('bullmq.schedule', (argument, context) =>

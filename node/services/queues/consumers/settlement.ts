@@ -4,7 +4,7 @@ import { encode } from '../../../../protocol/encoding/codec.js';
 import { LOCK_MARGIN_MS } from '../../../../protocol/schema/services/queues/bullmq.js';
 import { WORK_ACK } from '../../../../protocol/schema/services/queues/queue-delivery.js';
 import { ACK_STATUS } from '../../../../protocol/schema/services/queues/queue-model.js';
-import { RULES_V4, RULES_V5 } from '../../../engine/rules.js';
+import { RULES_V4, RULES_V5, RULES_V11 } from '../../../engine/rules.js';
 import { type Instant, type Rejection, rejection } from '../../../engine/service.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import type { StateRecord } from '../../messages/message-page.js';
@@ -125,6 +125,32 @@ export function failJob(
 }
 
 /**
+ * Lets a BullMQ job outlast its ended session, because its processor can still be running. Returns false if the job must
+ * be recovered instead. The job's timer requeues it when its lock expires, even if no worker checks for stalled jobs.
+ */
+export function keepLock(
+  lifecycle: MessageLifecycle,
+  queue: string,
+  location: MessageLocation,
+  wasClosed: boolean,
+  at: Instant,
+): boolean {
+  const { bits, due, holder } = location.page.recordAt(location.slot);
+  // Only the confirmation of a BullMQ job's arrival adds the margin, so neither a native nor an unstarted job has a lock.
+  const lock_ms = due - LOCK_MARGIN_MS - at.time;
+  if (lock_ms <= 0) return false;
+  const delivery = lifecycle.deliveryNumbers.lastNumber(queue, location.id, bits);
+  const isManual = lifecycle.sessionless.find(queue, location.id, delivery) !== undefined;
+  if (!isManual) {
+    // A restore raises session IDs above the floor. A worker of the old cluster cannot finish its job in this one.
+    if (at.rulesVersion < RULES_V11 || wasClosed || holder < lifecycle.ids.floor.value) return false;
+    lifecycle.sessionless.setVisibility(queue, location.id, delivery, lock_ms);
+  }
+  lifecycle.extendDelivery(queue, location, NO_SESSION, at.time + lock_ms, at);
+  return true;
+}
+
+/**
  * Handles a message whose worker's session has ended. This counts as a failure only if the message had arrived and was
  * the worker's only one in flight (`wasAlone`), so that only poison messages become dead letters.
  */
@@ -136,13 +162,8 @@ export function recoverJob(
   at: Instant,
 ): void {
   const messageQueue = lifecycle.messages.getOrCreate(queue);
-  const { bits, due } = location.page.recordAt(location.slot);
+  const { bits } = location.page.recordAt(location.slot);
   const delivery = lifecycle.deliveryNumbers.lastNumber(queue, location.id, bits);
-  // A manually fetched BullMQ job keeps its lock. Its timer then requeues it, even if no worker checks for stalled jobs.
-  if (due - LOCK_MARGIN_MS > at.time && lifecycle.sessionless.find(queue, location.id, delivery)) {
-    lifecycle.extendDelivery(queue, location, NO_SESSION, due - LOCK_MARGIN_MS, at);
-    return;
-  }
   if (!lifecycle.settings.get(queue).quarantine) {
     lifecycle.quarantine.remove(queue, location.id);
     if (isUnconfirmed(bits)) lifecycle.requeue(queue, location, 'unstarted', 0, at);

@@ -1,7 +1,8 @@
 /**
  * The deliveries that belong to their receipt instead of a session, such as those of HTTP workers. Such a job is in
  * flight with the holder 0. Its row outlasts a visibility timeout, so that the worker can regain the job, but no
- * settlement. A manually fetched BullMQ job has such a row too, but keeps its holder until that session ends.
+ * settlement. A manually fetched BullMQ job has such a row too, but keeps its holder until that session ends. The job of
+ * a BullMQ processor gets its row when its session expires.
  */
 import { bytes, orNull, u32 } from '../../../../protocol/encoding/fields.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';

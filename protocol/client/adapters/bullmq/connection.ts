@@ -219,7 +219,7 @@ export class Connection implements ClientUser {
           return await result;
         } catch (error) {
           if (!this.#canRepeat(error)) throw error;
-          // The session's jobs are ready again, so its calls must precede the worker's next fetch.
+          // The session's jobs can be ready again, so its calls must precede the worker's next fetch.
           if (error.code === 'SESSION_EXPIRED') this.#scheduleCheck();
         }
     } catch (error) {

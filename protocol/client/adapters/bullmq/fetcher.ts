@@ -14,6 +14,7 @@ import { JOB_DELIVERY } from '../../../schema/services/queues/queue-fields.js';
 import { onAbort } from '../../session/abort.js';
 import { TIMEOUT_MS_MAX } from './connection.js';
 import { hasCode } from './failures.js';
+import { countHeldJobs } from './held-jobs.js';
 import { IdleWait } from './idle-wait.js';
 import type { NativeQueue } from './native-queue.js';
 import { type Batcher, COMMAND_JOBS_MAX } from './pipeline.js';
@@ -117,7 +118,12 @@ export class Fetcher {
         this.#slots.onEnded(endedToken, performance.now());
         reject(error);
       };
-      this.#enqueue({ settlement, endedToken, token, isManual: fetchNext && isManual, resolve, reject: fail });
+      const succeed = (fetched: Fetched) => {
+        // A delivery number proves the lock of a job that a processor of this client has received.
+        if (!isManual && settlement[2].some(([name]) => name === 'delivery')) countHeldJobs(this.#queue, -1);
+        resolve(fetched);
+      };
+      this.#enqueue({ settlement, endedToken, token, isManual: fetchNext && isManual, resolve: succeed, reject: fail });
     });
   }
 
@@ -266,6 +272,7 @@ export class Fetcher {
   }
 
   #receive(jobs: readonly Delivered[], requested: number, sent_ms: number): void {
+    countHeldJobs(this.#queue, jobs.length);
     if (performance.now() - sent_ms > RESPONSE_MS_MAX) this.#returnLate(jobs);
     else {
       this.#hasReturnedLate = false;
@@ -310,13 +317,16 @@ export class Fetcher {
 
   /** If this fails, the jobs return when their locks expire. */
   #return(jobs: readonly Delivered[]): void {
-    for (const { id, delivery } of jobs.map(JOB_DELIVERY.toFields))
+    for (const job of jobs) {
+      const { id, delivery } = JOB_DELIVERY.toFields(job);
       this.#enqueue({
         settlement: [id, 'return', [['delivery', delivery]]],
         token: undefined,
-        resolve() {},
-        reject() {},
+        resolve: () => countHeldJobs(this.#queue, -1),
+        // The cluster cannot tell that the job has not started, so the job has outlasted the session.
+        reject: (error) => void (hasCode(error, 'SESSION_EXPIRED') && this.#return([job])),
       });
+    }
   }
 
   #enqueue(request: Request): void {

@@ -1,5 +1,5 @@
 /**
- * Keeps the client's session for a worker's started jobs. The cluster requeues the jobs of an ended session at once, so
+ * Keeps the client's session for a worker's started jobs. The cluster requeues the jobs of a closed session at once, so
  * closing the client would otherwise run a job beside its own processor.
  */
 import type { Client } from '../../cluster.js';

@@ -86,7 +86,7 @@ export function createWorkerMethods(
   function giveBack(job: Delivered, token: string): Promise<void> {
     const { id, delivery } = JOB_DELIVERY.toFields(job);
     return queue.connection.awaitUnlessOutage(
-      fetcher.settle([id, 'return', [['delivery', delivery]]], token, false, false).catch(() => {}),
+      fetcher.settle([id, 'return', [['delivery', delivery]]], token, false, isManual(token)).catch(() => {}),
     );
   }
 
@@ -327,7 +327,7 @@ export function createWorkerMethods(
       );
       return jobIds.filter((_, i) => results[i] === 0);
     },
-    /** The cluster itself requeues the jobs of an ended session. The worker that receives such a job reports it. */
+    /** The cluster itself requeues the stalled jobs of an ended session. The worker that receives such a job reports it. */
     moveStalledJobsToWait: async () => [...(await stalledCheck.run()), ...stalledIds.splice(0)],
   } satisfies Partial<IQueueBackend>;
 }

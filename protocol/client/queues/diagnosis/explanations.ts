@@ -111,8 +111,10 @@ const WORDINGS: Record<Cause, (context: Context) => Wording> = {
   unique: (context) => wordBlock(context, 'waits for an earlier job with the same unique key'),
   children: (context) => wordBlock(context, 'waits for its children'),
   ready: ({ job }) => ({ message: `${job} is ready, and a worker is requesting jobs` }),
-  running: ({ job, facts: { running_ms } }) => ({
-    message: `${job} is in flight: it ${running_ms === undefined ? 'is running or prefetched' : `has been running for ${formatTime(running_ms)}`}, unless its worker has stopped responding`,
+  running: ({ job, facts: { running_ms, kept_lock_ms } }) => ({
+    message: kept_lock_ms
+      ? `${job} is active, but its worker has lost or closed its session, and may be dead or still running it: its BullMQ lock expires in ${formatTime(kept_lock_ms)}, and the job is then requeued unless the lock is extended`
+      : `${job} is in flight: it ${running_ms === undefined ? 'is running or prefetched' : `has been running for ${formatTime(running_ms)}`}, unless its worker has stopped responding`,
   }),
   stalled: ({ job, facts: { running_ms } }) => ({
     message: `${job} is active${running_ms === undefined ? '' : ` and started ${formatTime(running_ms)} ago`}, but its BullMQ lock has expired, so a worker's next stalled check requeues it; its processor may still be running: check for a blocked event loop or a short \`lockDuration\``,

@@ -367,11 +367,21 @@ export const BULLMQ_SERVICE = {
         param('fetch', FETCH, 'the options of the delivery'),
       ),
       result: either(JOB_DELIVERIES, u53),
-      description: `Ends the attempts of BullMQ jobs, all or none, and then delivers up to \`most\` jobs as \`queue.work\` does. A job's lock is a \`delivery\` or the \`token\` of its fetch or of an extension. Without such a token, \`<worker id>:<number>\` is valid if the job's holder has the ephemeral key \`<queue>:worker:<worker id>\`. \`keep\`, \`keep_ms\` and \`keep_limit\` trim the finished jobs. \`limiter\` is \`[jobs, period in ms]\`. The action \`return\` undoes the delivery of a job that has not started, and ignores a stale lock. With a token or a rate limit, a wait ends without a job, and each ready job ends one such wait. With \`notify\`, the command delivers the jobs that are ready, and starts such a wait only if there are none. Result: the jobs; or, at the rate limit or without \`most\`, the ms until the limiter's window ends. ${REFUSED} `,
+      description: `Ends the attempts of BullMQ jobs, all or none, and then delivers up to \`most\` jobs as \`queue.work\` does. A job's lock is a \`delivery\` or the \`token\` of its fetch or of an extension. Without such a token, \`<worker id>:<number>\` is valid if the job's holder has the ephemeral key \`<queue>:worker:<worker id>\`, or if the job's first delivery has outlasted its session. \`keep\`, \`keep_ms\` and \`keep_limit\` trim the finished jobs. \`limiter\` is \`[jobs, period in ms]\`. The action \`return\` undoes the delivery of a job that has not started, and ignores a stale lock. With a token or a rate limit, a wait ends without a job, and each ready job ends one such wait. With \`notify\`, the command delivers the jobs that are ready, and starts such a wait only if there are none. Result: the jobs; or, at the rate limit or without \`most\`, the ms until the limiter's window ends. ${REFUSED} `,
       text: ({ settlements, fetch }, queue) =>
         `${queuePrefix(queue)}bullmq settle ${settlements.length}, fetch ${fromPairs(fetch).most ?? 0}`,
       summary: ({ settlements, fetch }, queue) =>
         `${queuePrefix(queue)}BullMQ worker ends ${formatCounted(settlements.length, 'attempt')}, and fetches up to ${formatCounted(fromPairs(fetch).most ?? 0, 'job')}`,
+    }),
+    'bullmq.close': command(148, {
+      ...WRITE,
+      since: 11,
+      argument: params(),
+      result: flag,
+      description:
+        "Announces that the client is closing. The end of its session then requeues the session's jobs in all queues of the shard, except for locked jobs that were fetched with a token. Without this command, a job of `bullmq.work` whose arrival was confirmed outlasts its session until its lock expires. Result: true.",
+      text: (_, queue) => `${queuePrefix(queue)}bullmq close`,
+      summary: (_, queue) => `${queuePrefix(queue)}BullMQ worker closes with unfinished jobs`,
     }),
     'bullmq.change': command(44, {
       ...WRITE,

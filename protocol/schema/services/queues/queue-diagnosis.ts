@@ -48,6 +48,7 @@ const FACTS = namedFields({
   chunked: flag,
   restoring: flag,
   running_ms: u53,
+  kept_lock_ms: u53,
 });
 
 /** The result of `queue.why`. A field that does not apply is absent. */
@@ -72,7 +73,7 @@ export const QUEUE_DIAGNOSIS_SERVICE = {
       ),
       result: FACTS,
       description:
-        'Returns the facts that decide whether a job can start. Result: the named fields that apply. A limit is present only if it is reached, and a rate limit is `[rate, period_ms, ms until it allows a delivery]`. For the queue: `restoring`, `paused`, `paused_ms` (a timed pause), `rate`, `concurrency`, `disk_full` (the disks have no space for another job to finish), the job counts `ready` and `taken`, `waiters` (requests that wait for jobs) and `isolating` (all of those requests are reserved for other, quarantined jobs). For the job, if it exists: `id`, `state`, `session` (of its worker), `chunked` (its body is stored in chunks), `delay_ms` (the rest of its own delay), `failures`, `recurring`, `sleeping`, `quarantine` (`waiting` for an idle worker, or `delayed` before that), `group`, `group_paused_ms`, `group_rate`, `partition`, `partition_concurrency`, `partition_rate`, `blocked_by`, `blocker` (`[queue, job ID]`) and `child_removed` (a child that it needs is gone). For a job whose handler has started: `running_ms`. For a BullMQ job: `scheduled` (the next job of a scheduler), `limiter` (`[source, ms until its window ends]`), `lock_expired` and `child_failed`. If no job is found: the number of `schedules`, and `other_jobs` (the queue has delayed, blocked or finished jobs).',
+        'Returns the facts that decide whether a job can start. Result: the named fields that apply. A limit is present only if it is reached, and a rate limit is `[rate, period_ms, ms until it allows a delivery]`. For the queue: `restoring`, `paused`, `paused_ms` (a timed pause), `rate`, `concurrency`, `disk_full` (the disks have no space for another job to finish), the job counts `ready` and `taken`, `waiters` (requests that wait for jobs) and `isolating` (all of those requests are reserved for other, quarantined jobs). For the job, if it exists: `id`, `state`, `session` (of its worker), `chunked` (its body is stored in chunks), `delay_ms` (the rest of its own delay), `failures`, `recurring`, `sleeping`, `quarantine` (`waiting` for an idle worker, or `delayed` before that), `group`, `group_paused_ms`, `group_rate`, `partition`, `partition_concurrency`, `partition_rate`, `blocked_by`, `blocker` (`[queue, job ID]`) and `child_removed` (a child that it needs is gone). For a job whose handler has started: `running_ms`. For a BullMQ job: `scheduled` (the next job of a scheduler), `limiter` (`[source, ms until its window ends]`), `lock_expired`, `kept_lock_ms` (the rest of a lock that no session holds) and `child_failed`. If no job is found: the number of `schedules`, and `other_jobs` (the queue has delayed, blocked or finished jobs).',
       text: ({ id }, queue) => `${queuePrefix(queue)}why ${id ?? ''}`.trimEnd(),
     }),
   },

@@ -1,6 +1,10 @@
 /** Checks the committed BullMQ commands against a model of locks, deduplication ids, flows and the rate limiter. */
+
+import { RULES_V11 } from '../../../../node/engine/rules.js';
 import { WorkBudget } from '../../../../node/engine/tables/work-budget.js';
+import { isRunning } from '../../../../node/services/messages/state-bits.js';
 import { BullMQService } from '../../../../node/services/queues/bullmq/bullmq-service.js';
+import { NO_SESSION } from '../../../../node/services/queues/delivery/sessionless-deliveries.js';
 import type { GroupMachine } from '../../../../node/state-machine/group-machine.js';
 import type { ArgumentOf, ResultOf } from '../../../../protocol/schema/operations.js';
 import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
@@ -18,6 +22,16 @@ export function ensure(condition: unknown, violation: string): asserts condition
   if (!condition) throw new InvariantViolation(`BullMQ: ${violation}`);
 }
 
+interface Lock {
+  readonly job: readonly [queue: string, id: number];
+  readonly jobId: string;
+  readonly delivery: number;
+  readonly session: number;
+  /** The earliest cluster time at which the lock can expire. */
+  readonly until: number;
+  hasStarted?: true;
+}
+
 /** All job ids of the workload are unique, also across its queues. */
 export class BullMQChecker {
   readonly #cover: (description: string) => void;
@@ -25,7 +39,8 @@ export class BullMQChecker {
   readonly #unfinished = new Map<string, string>();
   readonly #parents = new Set<string>();
   /** The last delivery of each job, by its queue and native ID. */
-  readonly #locks = new Map<string, { readonly jobId: string; readonly delivery: number }>();
+  readonly #locks = new Map<string, Lock>();
+  readonly #closedSessions = new Set<number>();
   readonly #fetched = new Set<string>();
   readonly #holders = new Map<string, { readonly jobId: string; readonly expiry: number }>();
   readonly #staged = new Map<string, BullMQJob[]>();
@@ -48,12 +63,15 @@ export class BullMQChecker {
         this.#onSettle(name, session, argument);
         for (const [id, , delivery] of typeof result === 'number' ? [] : result) {
           const jobId = jobs.jobIdOf(name, id);
-          this.#locks.set(`${name} ${id}`, { jobId, delivery });
-          this.#onFetch(name, jobId, fromPairs(argument[2]).limiter, at);
+          const { lock_ms = 0, limiter } = fromPairs(argument[2]);
+          this.#onLocked({ job: [name, id], jobId, delivery, session, until: at.time + lock_ms }, at);
+          this.#onFetch(name, jobId, limiter, at);
         }
-      } else if (operation === 'bullmq.schedule' && result !== null) this.#cover(`${argument[1]} of a scheduler`);
+      } else if (operation === 'bullmq.close') this.#closedSessions.add(session);
+      else if (operation === 'bullmq.schedule' && result !== null) this.#cover(`${argument[1]} of a scheduler`);
     if (machine.resourceUsage().transaction_waiting_bytes?.held) this.#cover('command that waits for a cached key');
     this.#checkScheduler(jobs, at);
+    if ((at.rules ?? RULES_V11) >= RULES_V11) this.#observeLocks(jobs);
   }
 
   /** `isStored` tells whether a job is still unfinished in its queue. A call that has timed out can add one late. */
@@ -99,6 +117,26 @@ export class BullMQChecker {
       if (action !== 'complete') continue;
       this.#unfinished.delete(lock.jobId);
       if (lock.delivery > 1) this.#cover('completion of a redelivered job');
+    }
+  }
+
+  #onLocked(lock: Lock, { time }: LogPoint): void {
+    const previous = this.#locks.get(lock.job.join(' '));
+    ensure(
+      !previous?.hasStarted || time >= previous.until || this.#closedSessions.has(previous.session),
+      `job ${lock.jobId} runs again at ${time}, although session ${previous?.session} has locked it until ${previous?.until}`,
+    );
+    this.#locks.set(lock.job.join(' '), lock);
+  }
+
+  /** A confirmation is no command of its own, so only the job's state shows it. */
+  #observeLocks({ lifecycle }: BullMQService['jobs']): void {
+    for (const lock of this.#locks.values()) {
+      const location = lifecycle.locate(...lock.job);
+      const record = location?.page.recordAt(location.slot);
+      if (record === undefined || !isRunning(record.bits)) continue;
+      if (lifecycle.deliveryNumbers.lastNumber(...lock.job, record.bits) === lock.delivery) lock.hasStarted = true;
+      if (record.holder === NO_SESSION) this.#cover('lock that outlasts its session');
     }
   }
 

@@ -28,6 +28,8 @@ const KEYS = [
 ] as const;
 const DRAINED_QUEUES = [QUEUES.jobs, QUEUES.limited];
 const PROBE_QUEUE = '{bull}probes';
+/** The longest lock outlasts the session of a killed client. */
+const LOCKS_MS = [150, 3000, 15_000];
 const KILL_PROBABILITY = 0.04;
 const BACKEND_ACTION_SHARE = 0.5;
 
@@ -115,7 +117,9 @@ export class BullMQWorkload implements ClientWorkload {
     context.completedCommands(context.groupOf(QUEUES.jobs), (at, completed, machine) => {
       checker.visit(
         at,
-        completed.filter(({ name }) => Object.values<string>(QUEUES).includes(name)),
+        completed.filter(
+          ({ name, operation }) => operation === 'bullmq.close' || Object.values<string>(QUEUES).includes(name),
+        ),
         machine,
       );
       last = machine;
@@ -193,7 +197,7 @@ export class BullMQWorkload implements ClientWorkload {
   async #work(client: Cluster, queue: string): Promise<void> {
     const { dice } = this.#context;
     if (dice.happens(0.3)) await this.#send(client, queue, 'bullmq.manage', STALLED_CHECK);
-    const fields = { most: dice.pick([1, 3]), wait_ms: dice.pick([0, 0, 250]), lock_ms: dice.pick([150, 3000]) };
+    const fields = { most: dice.pick([1, 3]), wait_ms: dice.pick([0, 0, 250]), lock_ms: dice.pick(LOCKS_MS) };
     const jobs = await this.#fetch(client, queue, { ...fields, ...(queue === QUEUES.limited && { limiter: LIMITER }) });
     for (const [id, body, delivery] of jobs) {
       if (queue === QUEUES.scheduled) {

@@ -64,6 +64,7 @@ const CHECKS_BY_WORKLOAD: Readonly<Record<FeatureName, readonly string[]>> = {
   ],
   bullmq: [
     'completion of a redelivered job',
+    'lock that outlasts its session',
     'duplicate within a TTL',
     'duplicate of an unfinished job',
     'upsert of a scheduler',

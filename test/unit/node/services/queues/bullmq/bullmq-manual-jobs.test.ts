@@ -33,8 +33,10 @@ const checkStalled = (shard: BullMQShard) =>
   shard.send('bullmq.manage', ['stalled', [['state', 'active']]], QUEUE, OTHER_CLIENT)[2];
 
 describe('a manually fetched BullMQ job', () => {
-  it("outlives its session, unlike a processor's job", () => {
-    expect(afterEndOfSession().list('active')).to.eql(['manual']);
+  it("outlives a closed session, unlike a processor's job", () => {
+    const shard = afterFetch();
+    shard.send('bullmq.close', []);
+    expect(afterEndOfSession(shard).list('active')).to.eql(['manual']);
   });
 
   it('ends with its session under rules 7', () => {
