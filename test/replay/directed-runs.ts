@@ -2,6 +2,7 @@
  * The inputs of the directed fixtures. Each run reaches an old side of a rules comparison that the fixtures of the
  * releases miss. The replay uses the recorded steps, so a change here has no effect on an existing fixture.
  */
+import { encodeSweepEntry } from '../../node/engine/log-entries.js';
 import { RULES_V3, RULES_V4, RULES_V5, RULES_V6, RULES_V8, RULES_V10 } from '../../node/engine/rules.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import { encodeReference } from '../../protocol/schema/chunked-values.js';
@@ -200,6 +201,23 @@ export const DIRECTED_RUNS: readonly DirectedRun[] = [
       script.send('queue.restore_end', QUEUE, ['x', 2, false]);
       script.send('queue.consume', QUEUE, [1, 0, 0, false]);
       script.send('queue.clear', QUEUE, ['', 0]);
+    },
+  },
+  {
+    // Later rules keep a started BullMQ job beyond its session. They report the lock of a job that no session holds, and
+    // accept a worker's token for it.
+    name: 'expired-bullmq-session',
+    release: '0.10.0',
+    rulesVersion: RULES_V10,
+    write(script) {
+      script.send('bullmq.add', QUEUE, [START_WALL_MS, ['a', 'b'].map((id): BullMQJob => [BODY, 'job', id, []]), []]);
+      script.send('bullmq.work', QUEUE, [START_WALL_MS, [], [['most', 1]]]);
+      script.send('bullmq.change', QUEUE, [1, 'extend', [['value', 60_000]]]);
+      script.send('queue.work', QUEUE, [[], 1, 0, 0, true, true]);
+      script.send('queue.extend', QUEUE, [2, 1, 60_000, true]);
+      script.send('queue.why', QUEUE, [['id', 2]]);
+      script.send('bullmq.change', QUEUE, [2, 'extend', [['token', `${'a'.repeat(36)}:0`]]]);
+      script.propose(encodeSweepEntry(2, [1]));
     },
   },
 ];

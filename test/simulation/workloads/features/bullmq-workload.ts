@@ -29,7 +29,7 @@ const KEYS = [
 const DRAINED_QUEUES = [QUEUES.jobs, QUEUES.limited];
 const PROBE_QUEUE = '{bull}probes';
 /** The longest lock outlasts the session of a killed client. */
-const LOCKS_MS = [150, 3000, 15_000];
+const LOCKS_MS = [150, 3000, 15_000] as const;
 const KILL_PROBABILITY = 0.04;
 const BACKEND_ACTION_SHARE = 0.5;
 
