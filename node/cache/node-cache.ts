@@ -4,11 +4,12 @@ import { CacheHost, type CacheHostHandlers } from '../../protocol/client/cache/h
 import { HopTracer } from '../../protocol/client/session/calls/hop-tracer.js';
 import type { CacheLine, LineRecord } from '../../protocol/coherence/cache-line.js';
 import { type CacheWrite, describeFailedIncrement, toWriteResult } from '../../protocol/coherence/cache-write.js';
-import { copyIfPooled, decodeCacheWrite, type RecallNotice, timeToExpiry } from '../../protocol/coherence/wire.js';
+import { decodeCacheWrite, type RecallNotice, timeToExpiry } from '../../protocol/coherence/wire.js';
 import { AMPLE_BUFFER_LIMITS } from '../../protocol/config/buffer-limits.js';
 import { SETTINGS } from '../../protocol/config/settings.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import { fieldErrorCodeOf } from '../../protocol/encoding/fields.js';
+import { toOwned } from '../../protocol/encoding/owned-bytes.js';
 import { ConcordError, type ErrorCode, type ErrorDetails } from '../../protocol/errors.js';
 import type { Env } from '../../protocol/platform/env.js';
 import { CallbackTimer, type HeapTimer, UNSET_SLOT } from '../../protocol/platform/timer-heap.js';
@@ -577,7 +578,7 @@ function encodeHit(line: CacheLine): Buffer {
     return line.hitResponse;
   const response = encode([safeRecord.value, safeRecord.version, state, 'hit']);
   if (response.length > CACHED_RESPONSE_BYTES_MAX) return response;
-  line.hitResponse = copyIfPooled(response);
+  line.hitResponse = toOwned(response);
   line.hitResponseRecord = safeRecord;
   line.hitResponseState = state;
   return line.hitResponse;

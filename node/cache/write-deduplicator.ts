@@ -1,4 +1,5 @@
 /** Deduplicates the cache writes sent to this node, so that a write resent on another connection runs only once. */
+import { toOwned } from '../../protocol/encoding/owned-bytes.js';
 import { deleteOldest } from '../../protocol/util/maps.js';
 import type { MessageOf } from '../../protocol/wire/messages.js';
 
@@ -89,7 +90,7 @@ export class WriteDeduplicator<R extends object> {
     else if (this.#bytes + bytes > this.#limits.bytes_max) writes.set(number, null);
     else {
       this.#bytes += bytes;
-      writes.set(number, outcome);
+      writes.set(number, outcome.kind === 'reply' ? { ...outcome, result: toOwned(outcome.result) } : outcome);
     }
     return waiting;
   }

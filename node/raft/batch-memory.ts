@@ -1,5 +1,5 @@
 /**
- * Allocates memory for the entry batches in a log. Node.js pools small buffers in 8 KB slabs and frees a slab only when
+ * Allocates memory for the entry batches in a log. Node.js pools small buffers in 64 KiB slabs and frees a slab only when
  * all its buffers are unused, so a long-lived batch would pin its short-lived neighbours. Batches therefore have their
  * own slabs. Slabs are also per Raft group, because each log frees its oldest batches first, and a shared slab would
  * stay until the slowest group had freed it.

@@ -4,6 +4,7 @@
  * disk, and the parked commands for their session.
  */
 
+import { toOwned } from '../../protocol/encoding/owned-bytes.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { OPERATIONS } from '../../protocol/schema/operations.js';
 import { GIVEN_LINE } from '../../protocol/schema/services/cache.js';
@@ -139,9 +140,8 @@ export class CommandScheduler {
       replica.recallLinesEarly(this.#proposer.mustPeek(command) ? { ...envelope, ...LINE_PEEK } : envelope);
       replica.wakeWorkerEarly(envelope);
     } else if (typeof outcome === 'object') {
-      // Copy the bytes, because they are a slice of the socket's read buffer, which would otherwise stay in memory.
       if (this.parked.hasRoomFor(command))
-        this.parked.add({ ...command, bytes: Buffer.from(bytes) }, outcome.requiredIndex);
+        this.parked.add({ ...command, bytes: toOwned(bytes) }, outcome.requiredIndex);
       else rejectCommand(command, parkingError());
     }
     return outcome !== 'blocked';

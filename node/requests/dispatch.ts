@@ -1,5 +1,6 @@
 /** Checks the permissions for each client request, and dispatches it to the component that handles it. */
 
+import { toOwned } from '../../protocol/encoding/owned-bytes.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { Connection } from '../../protocol/wire/connection.js';
@@ -100,9 +101,9 @@ function admitRequest(handlers: RequestHandlers, client: ClientConnection, messa
     dispatchSafely(handlers, client, message);
     return;
   }
-  // Copy the message's buffers, because the receive buffer will soon be overwritten.
+  // A queued request is charged only for its own bytes.
   const copy = Object.fromEntries(
-    Object.entries(message).map(([name, value]) => [name, Buffer.isBuffer(value) ? Buffer.from(value) : value]),
+    Object.entries(message).map(([name, value]) => [name, Buffer.isBuffer(value) ? toOwned(value) : value]),
   ) as unknown as WireMessage;
   client.enqueue(correlation, bytes, () => dispatchSafely(handlers, client, copy));
 }

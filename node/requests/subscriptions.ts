@@ -4,6 +4,7 @@
  */
 
 import { decode, encode } from '../../protocol/encoding/codec.js';
+import { toOwned } from '../../protocol/encoding/owned-bytes.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { findOperation } from '../../protocol/schema/operations.js';
@@ -355,7 +356,7 @@ export class SubscriptionTable {
       return;
     }
     subscription.argument = next.argument;
-    subscription.request = { ...request, body: next.body };
+    subscription.request = { ...request, body: toOwned(next.body) };
     if (isEmpty) return;
     subscriber.client.push({ kind: 'subscription_page', correlation, result: outcome.bytes });
     // A page is limited in size, so more can follow without another change.

@@ -3,6 +3,8 @@
 import { spawn } from 'node:child_process';
 import { rm } from 'node:fs';
 import { fileURLToPath } from 'node:url';
+import { isMarkedAsUntransferable } from 'node:worker_threads';
+import { toOwned } from '../../protocol/encoding/owned-bytes.js';
 import { runInSeries } from '../environment/callbacks.js';
 import type { Callback, FileError, FileSystem } from '../environment/environment.js';
 import type {
@@ -255,7 +257,7 @@ class LmdbStore implements StateStore {
       return;
     }
     const report: Callback = (error) => {
-      if (error === null && metadata !== null) this.#metadataByGroup.set(metadata.group, metadata.bytes);
+      if (error === null && metadata !== null) this.#metadataByGroup.set(metadata.group, toOwned(metadata.bytes));
       done(error);
     };
     send((error) => {
@@ -385,9 +387,9 @@ class LmdbReader implements RowReader {
   }
 }
 
-/** Returns a buffer that can be transferred to another thread. Copies small buffers, which share pooled memory. */
+/** Returns a buffer that can be transferred to another thread. Node.js refuses to transfer its buffer pool. */
 function toTransferable(packed: Buffer): Uint8Array {
-  return packed.buffer.byteLength > Buffer.poolSize ? packed : new Uint8Array(packed);
+  return isMarkedAsUntransferable(packed.buffer) ? new Uint8Array(packed) : packed;
 }
 
 function checkFormat(db: Lmdb, path: string): void {
@@ -402,7 +404,7 @@ function checkFormat(db: Lmdb, path: string): void {
 function readMetadata(db: Lmdb, path: string): Map<string, Buffer> {
   const metadata = new Map<string, Buffer>();
   for (const { key, value } of db.getRange(METADATA_RANGE))
-    metadata.set(groupOfMetadataKey(key), Buffer.from(verifyChecksum(key, value, path)));
+    metadata.set(groupOfMetadataKey(key), toOwned(verifyChecksum(key, value, path)));
   return metadata;
 }
 

@@ -1,5 +1,7 @@
 /** The kinds of write to a key, and their effect. The cache that owns a key and the key's shard apply the same rules. */
+
 import { decodeBody } from '../encoding/body-value.js';
+import { toOwned } from '../encoding/owned-bytes.js';
 import { encodeValue } from '../encoding/user-value.js';
 
 /** A write's precondition: the key has this version (0: the key does not exist) or this value. */
@@ -52,8 +54,9 @@ export function resolveWrite(write: CacheWrite, current: KeyState): KeyChange | 
     return value === null ? 'unchanged' : { value, expire_ms: write.expire_ms, evictable: null };
   const sum = counterOf(value) + write.by;
   if (!Number.isSafeInteger(sum)) return 'conflict';
-  if (value !== null) return { value: encodeValue(sum), expire_ms: null, evictable: null };
-  return { value: encodeValue(sum), expire_ms: write.expire_ms, evictable: write.evictable ?? false };
+  const counter = toOwned(encodeValue(sum));
+  if (value !== null) return { value: counter, expire_ms: null, evictable: null };
+  return { value: counter, expire_ms: write.expire_ms, evictable: write.evictable ?? false };
 }
 
 export function isEvictableAfter({ value, evictable = false }: KeyChange, wasEvictable = false): boolean {

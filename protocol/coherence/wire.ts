@@ -70,7 +70,7 @@ export function decodeGrant(response: unknown): LineGrant {
   return {
     grant,
     state: state === HELD_LINE_STATE.E ? 'E' : 'S',
-    value: copyIfPooled(value),
+    value,
     version,
     expire_left_ms,
     ...(endsWithMarker(writers, EVICTABLE_MARKERS.granted) && { isEvictable: true }),
@@ -97,7 +97,7 @@ export function decodeBackupRecord(encoded: Buffer, now_ms: number): LineRecord 
   try {
     const [value, version, left_ms, isEvictable] = BACKUP_RECORD_FIELD.check(decode(encoded));
     const expiresAt_ms = left_ms === 0 ? Number.POSITIVE_INFINITY : now_ms + left_ms;
-    return withEvictable({ value: copyIfPooled(value), version, expiresAt_ms }, isEvictable);
+    return withEvictable({ value, version, expiresAt_ms }, isEvictable);
   } catch {
     return undefined;
   }
@@ -159,10 +159,10 @@ export function decodeCacheWrite(encoded: Buffer): CacheWrite {
   // The third item of a `line.write` is a condition, which is never a boolean.
   if (Array.isArray(change) && (change.length === 2 || typeof change[2] === 'boolean')) {
     const [value, version, evictable = null] = operations['line.update'].argument.check(change);
-    return toValueWrite({ value: copyIfPooled(value), version, evictable });
+    return toValueWrite({ value, version, evictable });
   }
   const [value, expire_ms, condition, evictable = false] = operations['line.write'].argument.check(change);
-  return { value: copyIfPooled(value), expire_ms, condition, evictable };
+  return { value, expire_ms, condition, evictable };
 }
 
 /** Returns the command that applies a write through the shard's log. */
@@ -178,14 +178,6 @@ export function encodeForwardedWrite(write: CacheWrite): { readonly operation: n
   return expire_ms === null
     ? command('line.update', typeof evictable === 'boolean' ? [value, expected, evictable] : [value, expected])
     : command('line.write', operations['line.write'].argument.toTuple({ ...write, expire_ms }));
-}
-
-/** Copies bytes that share an allocation, because retaining a small pooled Buffer would retain the whole pool. */
-export function copyIfPooled<B extends Buffer | null>(bytes: B): B | Buffer {
-  if (bytes === null || bytes.buffer.byteLength === bytes.length) return bytes;
-  const copy = Buffer.allocUnsafeSlow(bytes.length);
-  bytes.copy(copy);
-  return copy;
 }
 
 type ResponseCheckedOperation = 'line.take' | 'line.give' | 'line.watch';

@@ -3,6 +3,7 @@
  * contain: 64-bit integers, timestamps, and maps with numeric keys. No body is rejected, because the message would be
  * lost: a body that JavaScript cannot represent exactly is returned as bytes.
  */
+import { copyToOwnMemory } from './owned-bytes.js';
 import { ignoreFieldError, MsgpackReader } from './reader.js';
 
 const plainReader = new MsgpackReader('the value');
@@ -25,13 +26,13 @@ export function decodeBody(body: Buffer): unknown {
     // A RangeError here is a stack overflow.
     if (!(error instanceof RangeError)) ignoreFieldError(error);
   }
-  return Buffer.from(body);
+  return copyToOwnMemory(body, 0, body.length);
 }
 
 /** Like `decodeBody`, but returns the bytes if the value has a BigInt or a Map, which `encodeValue` rejects. */
 export function decodePlainBody(body: Buffer): unknown {
   const value = decodeBody(body);
-  return hasBigIntOrMap(value) ? Buffer.from(body) : value;
+  return hasBigIntOrMap(value) ? copyToOwnMemory(body, 0, body.length) : value;
 }
 
 function hasBigIntOrMap(value: unknown): boolean {

@@ -88,7 +88,7 @@ export function asBuffer(value: unknown): unknown {
 }
 
 /**
- * Decodes exactly one MessagePack value. The result shares no memory with `bytes`.
+ * Decodes exactly one MessagePack value. Each binary in the result has its own memory, and so can be retained.
  * @throws ConcordError BAD_MESSAGE, with the offset, for malformed input, too many levels or items, extension types,
  * integers beyond 2^53 - 1, keys that are not strings, or the key `__proto__`
  */

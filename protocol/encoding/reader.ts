@@ -3,7 +3,7 @@ import { isUtf8 } from 'node:buffer';
 import { ConcordError } from '../errors.js';
 import { LIMITS } from '../limits.js';
 import { FieldError } from './fields.js';
-import { copyBytes } from './writer.js';
+import { copyToOwnMemory } from './owned-bytes.js';
 
 export type ItemKind = 'number' | 'nil' | 'flag' | 'text' | 'bytes' | 'array' | 'map' | 'other';
 
@@ -203,7 +203,7 @@ export class MsgpackReader {
       case 'flag':
         return tag === TRUE_TAG;
       case 'bytes':
-        return Buffer.from(this.#readView(this.#readLength(tag)));
+        return copyToOwnMemory(this.#bytes, this.skip(this.#readLength(tag)), this.#offset);
       case 'text': {
         const bytes = this.#readView(this.#readLength(tag));
         if (!isUtf8(bytes)) throw this.#expectedError('UTF-8');
@@ -264,7 +264,7 @@ export class MsgpackReader {
     if (kind === 'map') return this.#decodeMap(length, depth + 1);
     if (length > this.#end - this.#offset)
       this.#throwBadMessage(`a declared length of ${length} bytes exceeds the input`);
-    return kind === 'text' ? this.#readText(length) : copyBytes(this.#bytes, this.skip(length), this.#offset);
+    return kind === 'text' ? this.#readText(length) : copyToOwnMemory(this.#bytes, this.skip(length), this.#offset);
   }
 
   /** Handles an item at `start` that only `exactValue` can read. */

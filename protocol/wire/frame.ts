@@ -16,7 +16,7 @@ const ZERO_COPY_BYTES_MIN = 32_768;
 const INITIAL_CAPACITY_BYTES_MIN = 512;
 const INITIAL_CAPACITY_BYTES_MAX = 65_536;
 
-/** Node.js allocates shorter Buffers from a shared pool, and each longer one from the system. */
+/** A shorter flush buffer is not reused, because it is quickly allocated from the shared pool of Node.js. */
 const POOLED_BUFFER_BYTES_MIN = 4096;
 const POOLED_BUFFERS_MAX = 8;
 
@@ -249,10 +249,11 @@ export class FrameWriter {
 }
 
 function allocateBuffer(bytes: number): Buffer {
-  // A small buffer is retained for the next flush, so it must not pin a slab of the shared Node.js pool.
+  // A buffer that is retained for a later flush must not pin a slab of the shared Node.js pool.
   if (bytes === INITIAL_CAPACITY_BYTES_MIN) return Buffer.allocUnsafeSlow(bytes);
-  const index = bytes < POOLED_BUFFER_BYTES_MIN ? -1 : bufferPool.findLastIndex(({ length }) => length >= bytes);
-  return index < 0 ? Buffer.allocUnsafe(bytes) : (bufferPool.splice(index, 1)[0] as Buffer);
+  if (bytes < POOLED_BUFFER_BYTES_MIN) return Buffer.allocUnsafe(bytes);
+  const index = bufferPool.findLastIndex(({ length }) => length >= bytes);
+  return index < 0 ? Buffer.allocUnsafeSlow(bytes) : (bufferPool.splice(index, 1)[0] as Buffer);
 }
 
 /** `writeUInt32BE` makes five further calls to validate what `begin` and `checkLength` have established. */

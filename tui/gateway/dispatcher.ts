@@ -6,6 +6,7 @@ import type { Socket } from 'node:net';
 import { pipeline } from 'node:stream/promises';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { checkName } from '../../protocol/client/session/arguments.js';
+import { toOwned } from '../../protocol/encoding/owned-bytes.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { uploadTimeOf } from '../syntax/limits.js';
 import { redactPath } from './access-log.js';
@@ -187,7 +188,7 @@ export class Dispatcher {
       report(0);
     };
     // A connection that cannot send a string in one write retains both the string and its bytes.
-    return (text) => (response.write(Buffer.from(text)) ? undefined : drain());
+    return (text) => (response.write(toOwned(Buffer.from(text))) ? undefined : drain());
   }
 
   #signalOf(socket: Socket): AbortSignal {

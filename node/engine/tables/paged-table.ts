@@ -11,6 +11,7 @@
  */
 import { decode, encode, encodeBorrowed } from '../../../protocol/encoding/codec.js';
 import { u53 } from '../../../protocol/encoding/fields.js';
+import { toOwnedRow } from './owned-row.js';
 import { ReadBudget, ReadCache } from './read-cache.js';
 import { ROWS_VERSION, type RowSink, type RowStore } from './row-store.js';
 import type { StoredRows } from './stored-rows.js';
@@ -104,7 +105,8 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
     return value === TOMBSTONE ? undefined : value;
   }
 
-  put(key: K, value: V, isNew = false): void {
+  put(key: K, row: V, isNew = false): void {
+    const value = toOwnedRow(row);
     const change = this.#recent.get(key) ?? this.#addToRecent(key, isNew ? TOMBSTONE : this.#getOlder(key, false));
     const previous = change.value;
     if (previous === TOMBSTONE) this.size++;

@@ -8,6 +8,7 @@
  */
 import { decode, encode, encodeBorrowed } from '../../../protocol/encoding/codec.js';
 import { type Field, type FieldValue, tuple, u53 } from '../../../protocol/encoding/fields.js';
+import { toOwnedRow } from './owned-row.js';
 import { ROWS_VERSION, type RowSink, type RowStore } from './row-store.js';
 import { type RowBlock, SortedBlocks } from './sorted-blocks.js';
 import { createIndex, type RowObserver, type SortedIndex, type Table } from './table.js';
@@ -101,7 +102,8 @@ export class StoredTable<K, V> extends SortedBlocks<K, V> implements Table<K, V>
     this.#preservedValues = createIndex(key.compare);
   }
 
-  put(key: K, value: V): void {
+  put(key: K, row: V): void {
+    const value = toOwnedRow(row);
     this.#work?.spend(1);
     if (this.find(key) && this.block !== undefined) {
       this.#markChanged(this.block, this.row);

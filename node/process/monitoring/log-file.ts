@@ -2,9 +2,11 @@
  * Writes log lines in the background. While the destination accepts nothing (a full disk, a blocked or closed pipe),
  * lines wait in a bounded buffer. The caller never sees an error from the destination.
  */
+
 import fs from 'node:fs';
 import { isatty } from 'node:tty';
 import { promisify } from 'node:util';
+import { toOwned } from '../../../protocol/encoding/owned-bytes.js';
 
 /** If more log output than this is buffered, further lines are dropped and counted. */
 const BUFFER_BYTES_MAX = 1 << 20;
@@ -62,7 +64,7 @@ export class LogFile {
       return;
     }
     this.#unwrittenBytes += bytes.length;
-    this.#buffered.push(bytes);
+    this.#buffered.push(toOwned(bytes));
     this.#scheduleWrite();
   }
 

@@ -8,6 +8,7 @@ import {
   resolveWrite,
   toWriteResult,
 } from '../../../protocol/coherence/cache-write.js';
+import { toOwned } from '../../../protocol/encoding/owned-bytes.js';
 import type { FieldsOf } from '../../../protocol/schema/operations.js';
 import { EVICTABLE_MARKERS, HELD_LINE_STATE, TAKE_MODE } from '../../../protocol/schema/services/cache.js';
 import type { AwaitedLoad } from '../../../protocol/schema/services/loads.js';
@@ -108,7 +109,7 @@ export class LineArbiter {
     if (!effects.canWait(session)) return TOO_MANY_PENDING;
     const full = this.checkWaitLimits(name, command.body.length);
     if (full !== undefined) return full;
-    const waiter = { logIndex: at.index, session, lane, operation, body: Buffer.from(command.body) };
+    const waiter = { logIndex: at.index, session, lane, operation, body: toOwned(command.body) };
     this.enqueue(name, waiter, request, at, effects);
     return PENDING;
   }
@@ -166,7 +167,7 @@ export class LineArbiter {
   conflictOf(key: string, isTransaction = false): Rejection {
     const { value, version } = this.#keys.stateOf(key);
     return this.#shareOutcome(key, value, ['conflict', version, Number(isTransaction)], () => {
-      const state = { version: value === null ? 0 : version, value: value === null ? null : Buffer.from(value) };
+      const state = { version: value === null ? 0 : version, value: toOwned(value) };
       const message = `${key} has ${value === null ? 'no value' : 'another value or version'}`;
       return rejection('CONFLICT', message, isTransaction ? { ...state, key } : state);
     });

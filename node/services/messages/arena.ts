@@ -1,4 +1,5 @@
 /** An append-only buffer for the bodies of a message page. No byte is written twice, so slices never change. */
+import { toOwned } from '../../../protocol/encoding/owned-bytes.js';
 
 /** Maximum size of an arena, unless a single message body is larger. */
 export const ARENA_BYTES_MAX = 65_536;
@@ -36,10 +37,7 @@ export class BodyArena {
   /** Like `append` for an empty arena, but shares the memory of `body`, which must never change. */
   adopt(body: Buffer): number {
     this.clear();
-    // A slice would keep all of a larger buffer in memory, without being counted.
-    const isSlice = body.length < body.buffer.byteLength;
-    this.#memory = isSlice ? Buffer.allocUnsafeSlow(body.length) : body;
-    if (isSlice) body.copy(this.#memory);
+    this.#memory = toOwned(body);
     this.usedBytes = body.length;
     this.#memoryUsage.residentBytes += body.length;
     return 0;

@@ -167,7 +167,7 @@ export class TransactionService implements GroupService<typeof TRANSACTION_SERVI
 
   #wait(accessByKey: KeyAccess, { session, lane, body }: Command, at: Position, effects: Effects): Rejection | Pending {
     const arbiter = this.#arbiter;
-    const waiting = { keys: [...accessByKey.keys()], body: Buffer.from(body) };
+    const waiting = { keys: [...accessByKey.keys()], body };
     const full = effects.canWait(session) ? this.#checkWaitLimits(waiting) : TOO_MANY_PENDING;
     if (full !== undefined) return full;
     this.#waiting.put([session, lane], waiting);

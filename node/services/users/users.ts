@@ -86,7 +86,7 @@ const USER_ROW: RowCodec<string, User> = {
     const ids = hasAuthorities ? SECRET_CA_IDS.check(authorities) : [];
     return {
       rights: unpackPermissions(rights),
-      ...packSecrets(secrets.map((hash, i) => copySecret(hash, ids[i] ?? null))),
+      ...packSecrets(secrets.map((hash, i) => ({ hash, authority: ids[i] ?? null }))),
       expiresAt: clampToSafeInteger(ends),
     };
   },
@@ -221,7 +221,7 @@ export class UserService implements GroupService<typeof USER_SERVICE> {
     if (existing === undefined && this.#table.size >= this.#limits.users_max)
       return rejection('USER_LIMIT', `user limit reached (${this.#limits.users_max} per cluster): remove a user first`);
     const kept = existing === undefined ? [] : secretsOf(existing).slice(0, secretsToKeep);
-    const secrets = [...(hash === null ? [] : [copySecret(hash, null)]), ...kept].slice(0, this.#limits.secrets_max);
+    const secrets = [...(hash === null ? [] : [{ hash, authority: null }]), ...kept].slice(0, this.#limits.secrets_max);
     this.#table.put(name, {
       rights,
       ...packSecrets(secrets),
@@ -247,7 +247,7 @@ export class UserService implements GroupService<typeof USER_SERVICE> {
     const previous = secretsOf(user);
     const others = replaces ? previous.filter((secret) => !secret.authority?.equals(authority)) : [];
     const kept = others.length > 0 ? others : previous;
-    const secrets = [copySecret(hash, authority), ...kept].slice(0, this.#limits.secrets_max);
+    const secrets = [{ hash, authority }, ...kept].slice(0, this.#limits.secrets_max);
     this.#table.put(name, { rights: user.rights, ...packSecrets(secrets), expiresAt: user.expiresAt });
     this.#onChange({ user: name, revocation: null });
     return encodeResult([packPermissions(user.rights), secrets.length]);
@@ -272,11 +272,6 @@ export function isInvitation({ rights }: User): boolean {
 interface StoredSecret {
   readonly hash: Buffer;
   readonly authority: Buffer | null;
-}
-
-/** Copies the buffers, because decoded bytes would keep the memory of a whole frame alive. */
-function copySecret(hash: Buffer, authority: Buffer | null): StoredSecret {
-  return { hash: Buffer.from(hash), authority: authority && Buffer.from(authority) };
 }
 
 function secretsOf({ secretHashes, authorities }: User): StoredSecret[] {

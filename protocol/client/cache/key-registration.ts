@@ -5,6 +5,7 @@
 
 import { isDeepStrictEqual } from 'node:util';
 import { decodeCacheValue, encodeCacheValue } from '../../coherence/wire.js';
+import { toOwned } from '../../encoding/owned-bytes.js';
 import { ConcordError } from '../../errors.js';
 import { COORDINATION_GROUP, type RequestDestination } from '../../schema/routing.js';
 import { LINE_STATUS } from '../../schema/services/cache.js';
@@ -61,7 +62,7 @@ export class Registration<T> implements KeyRegistration<T> {
   }
 
   open(value: T, options: RegisterOptions | undefined): Promise<void> {
-    const encoded = encodeCacheValue(value);
+    const encoded = toOwned(encodeCacheValue(value));
     return this.#afterLastWrite(() => this.#write(encoded, options?.ifVersion, options));
   }
 
@@ -70,7 +71,7 @@ export class Registration<T> implements KeyRegistration<T> {
     if (this.#isClosed)
       throw new ConcordError('INVALID', `the registration of key ${this.key} is closed: call register() again`);
     const options = CACHE_OPTIONS.registration.check(rawOptions, surplus);
-    const encoded = encodeCacheValue(value);
+    const encoded = toOwned(encodeCacheValue(value));
     await this.#afterLastWrite(() => this.#writeIfOwn(encoded, options));
   }
 

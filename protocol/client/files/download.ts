@@ -1,6 +1,7 @@
 /** Downloads a file as a stream of verified chunks, reading ahead of the application. */
 
 import { Readable } from 'node:stream';
+import { toOwned } from '../../encoding/owned-bytes.js';
 import { ConcordError } from '../../errors.js';
 import { FIND_RESULT, HASH_BYTES } from '../../schema/services/files.js';
 import { cancelledError, onAbort } from '../session/abort.js';
@@ -87,7 +88,9 @@ export async function* trimChunks(
 ): AsyncGenerator<FetchedChunk> {
   let position = -offset;
   for await (const { bytes, node } of chunks) {
-    yield { bytes: bytes.subarray(Math.max(0, -position), length - position), node };
+    const piece = bytes.subarray(Math.max(0, -position), length - position);
+    // The application can retain a piece. Only one that fills most of its frame is not worth a copy.
+    yield { bytes: 2 * piece.length > piece.buffer.byteLength ? piece : toOwned(piece), node };
     position += bytes.length;
   }
 }

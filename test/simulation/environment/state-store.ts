@@ -3,6 +3,7 @@
  * complete.
  */
 
+import { isMarkedAsUntransferable } from 'node:worker_threads';
 import type { Callback, FileError } from '../../../node/environment/environment.js';
 import { forEachPackedRow } from '../../../node/environment/packed-rows.js';
 import type {
@@ -352,7 +353,7 @@ class SimulatedRowReader implements RowReader {
 
 /** Detaches the caller's buffer, like a transfer to another thread, to expose code that keeps using it. */
 function detachBuffer(packed: Buffer): Buffer {
-  if (packed.buffer.byteLength <= Buffer.poolSize) return Buffer.from(packed);
+  if (isMarkedAsUntransferable(packed.buffer)) return Buffer.from(packed);
   const { byteOffset, length } = packed;
   const memory = packed.buffer as ArrayBuffer;
   return Buffer.from(structuredClone(memory, { transfer: [memory] }), byteOffset, length);

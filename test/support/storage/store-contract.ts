@@ -103,6 +103,14 @@ export function describeStoreContract(name: string, make: () => StoreFixture): v
       expect(isCommitted).to.equal(true);
     });
 
+    it('stores rows that share the buffer pool of Node.js, and leaves the pool usable', async () => {
+      const [pooled, neighbour] = [Buffer.from(packRows([['a', '1']])), Buffer.from('neighbour')];
+      const write = store.begin();
+      write.add(1, pooled);
+      await commit(write);
+      expect([get(1, 'a'), neighbour.toString()]).to.deep.equal(['1', 'neighbour']);
+    });
+
     it('never calls a callback synchronously', async () => {
       const isAsync = (start: (done: Callback) => void) =>
         fixture.call<boolean>((done) => {

@@ -34,8 +34,8 @@ export function restoreCompleted(jobs: StoredJobs, { queue, body, options, field
   restoreRecords(jobs, queue, id, history, at);
   jobs.queues.records.onCompleted(queue, id, result, at, true);
   const job = {
-    body: Buffer.from(body),
-    result: isLargeResult(result) ? LARGE_RESULT : Buffer.from(result),
+    body,
+    result: isLargeResult(result) ? LARGE_RESULT : result,
     priority: priorityOfLevel(fields.priority ?? 0),
     group: '',
     deliveries: 0,
@@ -89,7 +89,7 @@ export function restoreChild(
   const status = standing === 'processed' ? 'completed' : isPending && state !== 'failed' ? 'live' : 'dead';
   const isRetained = status === 'completed' && state === 'completed' && at.rulesVersion >= RULES_V7;
   const isLinked = isFree && (isPending || isRetained || (status === 'dead' && state === 'failed'));
-  const result = standing === 'processed' || standing === 'ignored' ? Buffer.from(body) : null;
+  const result = standing === 'processed' || standing === 'ignored' ? body : null;
   jobs.openFlow(parent, at);
   flows.open.restore(
     parent,

@@ -97,10 +97,9 @@ export class ChunkedValues {
     this.#usage.add(queue, 'stored', Math.max(size, STORED_BYTES_MIN));
   }
 
-  /** Copies the chunk. */
   append(id: string, chunk: Buffer): void {
     const value = this.get(id) as StoredValue;
-    this.#chunks.put([id, value.chunkCount], Buffer.from(chunk), true);
+    this.#chunks.put([id, value.chunkCount], chunk, true);
     this.#values.put(id, { ...value, chunkCount: value.chunkCount + 1 });
   }
 

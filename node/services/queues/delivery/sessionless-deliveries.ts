@@ -57,7 +57,7 @@ export class SessionlessDeliveries implements JobFeature {
     if (row === undefined) return false;
     const growth = (progress?.length ?? 0) - (row.progress?.length ?? 0);
     const fits = growth <= 0 || this.#tables.hasCapacity(growth);
-    this.#table.put(queue, id, { ...row, progress: fits && progress ? Buffer.from(progress) : null });
+    this.#table.put(queue, id, { ...row, progress: fits ? progress : null });
     return fits;
   }
 

@@ -77,11 +77,11 @@ export class LargeBodies {
     return bodyNumber === 0 ? undefined : this.#bodies.get(bodyNumber);
   }
 
-  /** Stores a copy of `body` and returns its number. Drops the oldest bodies if the limit is exceeded. */
+  /** Stores `body` and returns its number. Drops the oldest bodies if the limit is exceeded. */
   add(body: Buffer): number {
     const bodyNumber = (this.#totals.get(TOTAL_KEYS.lastNumber) ?? 0) + 1;
     this.#totals.put(TOTAL_KEYS.lastNumber, bodyNumber);
-    this.#bodies.put(bodyNumber, Buffer.from(body), true);
+    this.#bodies.put(bodyNumber, body, true);
     this.#totals.put(TOTAL_KEYS.bytes, this.totalBytes + body.length);
     while (this.totalBytes > this.#bytes_max) {
       const [oldest] = this.#bodies.first() ?? [];

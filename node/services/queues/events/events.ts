@@ -377,7 +377,7 @@ export class JobEvents implements JobFeature {
       timestamp: date,
       kind,
       jobId,
-      value: value && Buffer.from(value),
+      value,
       job,
       identity,
     });

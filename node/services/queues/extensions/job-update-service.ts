@@ -99,7 +99,7 @@ export class JobUpdateService implements GroupService<typeof JOB_UPDATE_SERVICE>
     } else if (update.priority !== undefined)
       return rejectChange(this.#lifecycle, 'change the priority of', queue, id, at);
     else if (update.body !== undefined) {
-      this.#lifecycle.retention.completed.change(queue, id, { body: Buffer.from(update.body) });
+      this.#lifecycle.retention.completed.change(queue, id, { body: update.body });
       this.#lifecycle.chunks.replace(queue, id, 'body', update.body, 'completed');
     }
     // The state comes first, because ending the delivery can delete the job or deliver it again.

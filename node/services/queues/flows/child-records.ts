@@ -63,7 +63,7 @@ const CHILD_ROW: PagedRowCodec<ChildKey, ChildRecord> = {
       queue,
       id,
       status,
-      result: result && Buffer.from(result),
+      result,
       error,
       ...(open && { key: open[1], standing: open[2] }),
     };

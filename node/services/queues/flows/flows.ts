@@ -406,13 +406,13 @@ export class Flows implements JobFeature, FlowTables {
     return record && describeDead(record);
   }
 
-  /** Copies the result out of its log entry, or replaces it with an error text if `checkResults` has let it exceed a limit. */
+  /** Replaces the result with an error text if `checkResults` has let it exceed a limit. */
   #limitResult(change: ChildStatus, { resultBytes }: ParentRow): ChildStatus {
     const { result } = change;
     if (result === null) return change;
     const exceeded = this.#findExceededLimit(resultBytes + result.length, this.children.resultBytes + result.length);
     if (exceeded) return { ...change, result: null, error: `the result was not stored: ${exceeded.text}` };
-    return { ...change, result: Buffer.from(result) };
+    return change;
   }
 
   #findExceededLimit(parentBytes: number, shardBytes: number) {

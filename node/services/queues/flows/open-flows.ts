@@ -168,7 +168,7 @@ export class OpenFlows {
     if (status === 'removed' && record.standing !== 'unprocessed' && record.standing !== 'none') return;
     const standing = record.standing === 'none' ? 'none' : standingOf(status, onDead);
     const result = standing === 'processed' || standing === 'ignored' ? change.result : null;
-    this.#putRecord(parent, position, { ...record, ...change, result: result && Buffer.from(result), standing });
+    this.#putRecord(parent, position, { ...record, ...change, result, standing });
     if (record.standing !== 'unprocessed') return;
     if (standing === 'failed') this.#reportFailure(parent, position, record, at);
     else if (status === 'dead' && onDead === 'continue') this.#release(parent, at);

@@ -57,7 +57,7 @@ export function restoreChild(
       parent[0],
       `the shard of queue ${parent[0]} has reached its limit of flows: process or remove parent jobs first`,
     );
-  const record = { queue, id, status, result: result === undefined ? null : Buffer.from(result), error };
+  const record = { queue, id, status, result: result ?? null, error };
   if (standing !== undefined) {
     flows.open.restore(parent, { ...record, key, standing }, isLinked ? policy : undefined, failsParent);
     return undefined;

@@ -507,8 +507,8 @@ export class MessageLifecycle extends QueueStores {
     const { created, started, progressEvent } = events.timelineOf(queue, id);
     const hasBody = isCurrent || page.lengthAt(slot) <= RETAINED_BODY_BYTES_MAX;
     const job = {
-      body: hasBody ? Buffer.from(backlog.bodyOf(page, slot)) : null,
-      result: jobResult && (isLargeResult(jobResult) ? LARGE_RESULT : Buffer.from(jobResult)),
+      body: hasBody ? backlog.bodyOf(page, slot) : null,
+      result: jobResult && (isLargeResult(jobResult) ? LARGE_RESULT : jobResult),
       priority: this.messages.getOrCreate(queue).priorityOf(location),
       group: this.groups.groupOf(queue, id),
       deliveries: this.deliveryNumbers.lastNumber(queue, id, bits),

@@ -135,7 +135,7 @@ export class RecordApplier {
     const { priority = PRIORITY.normal, group = '' } = job.options;
     const { failures = 0, finished_at = at.wall ?? 0, lacks_body } = fields;
     const retained = {
-      body: lacks_body ? null : Buffer.from(body),
+      body: lacks_body ? null : body,
       result: null,
       priority,
       group,
@@ -160,7 +160,7 @@ export class RecordApplier {
     if (missing !== undefined) return missing;
     this.#queues.records.onCompleted(queue, id, value, at, true);
     chunks.hold(queue, id, 'result', value, 'completed');
-    retention.completed.change(queue, id, { result: isLargeResult(value) ? LARGE_RESULT : Buffer.from(value) });
+    retention.completed.change(queue, id, { result: isLargeResult(value) ? LARGE_RESULT : value });
     return undefined;
   }
 

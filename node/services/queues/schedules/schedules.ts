@@ -170,7 +170,7 @@ export class Schedules {
     this.#table.put([queue, name], {
       ...times,
       ...{ changedAtIndex, due, nextRunWallTime, wallPlan },
-      ...{ body: Buffer.from(body), priority, skipsMissed, skipsOverlap, lastJobId, skippedCount },
+      ...{ body, priority, skipsMissed, skipsOverlap, lastJobId, skippedCount },
     });
     return undefined;
   }

@@ -176,7 +176,7 @@ export class JobRecords implements JobFeature {
   }
 
   onCompleted(queue: string, id: number, result: Buffer | null, _at: Instant, isRetained: boolean): void {
-    if (isRetained && result !== null && isLargeResult(result)) this.#results.set(queue, id, Buffer.from(result));
+    if (isRetained && result !== null && isLargeResult(result)) this.#results.set(queue, id, result);
   }
 
   /** A completed job that runs again must run all its steps. Its state entries stay. */

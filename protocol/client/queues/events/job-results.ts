@@ -198,6 +198,6 @@ function toStatus({ number: _, name: __, key: ___, ...status }: EventFields): Jo
 function decodeLookup(id: number, [hasEnded, found]: ResultOf<'queue.report'>): JobLookup {
   if (found === null) return { hasEnded, status: undefined };
   const [kind, ago_ms, value] = found;
-  const reference = kind === 'completed' && value && parseReference(value) ? Buffer.from(value) : undefined;
+  const reference = kind === 'completed' && value && parseReference(value) ? value : undefined;
   return { hasEnded, status: decodeJobStatus([id, kind, ago_ms, value]), reference };
 }

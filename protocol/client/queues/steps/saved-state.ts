@@ -1,6 +1,8 @@
 /** Converts the saved state, the step results and the log lines of a job between their values and the wire format. */
+
 import { decodeBody } from '../../../encoding/body-value.js';
 import { clipText } from '../../../encoding/fields.js';
+import { toOwned } from '../../../encoding/owned-bytes.js';
 import { encodeValue } from '../../../encoding/user-value.js';
 import { ConcordError } from '../../../errors.js';
 import { checkJobValueSize } from '../../../schema/job-results.js';
@@ -40,17 +42,17 @@ export function encodeStateChanges(entries: unknown): [string, Buffer | null][] 
     );
   return changes.map(([name, value]) => [
     checkName('the name of a state entry', name),
-    value === undefined ? null : checkJobValueSize(`state entry ${describeValue(name)}`, encodeValue(value)),
+    value === undefined ? null : checkJobValueSize(`state entry ${describeValue(name)}`, toOwned(encodeValue(value))),
   ]);
 }
 
 /** @throws ConcordError INVALID or TOO_BIG */
 export function encodeStepResult(value: unknown): Buffer {
-  return value === undefined ? NO_RESULT : checkJobValueSize('step result', encodeValue(value));
+  return value === undefined ? NO_RESULT : checkJobValueSize('step result', toOwned(encodeValue(value)));
 }
 
 export function decodeSavedValue(bytes: Buffer): unknown {
-  return bytes.length === 0 ? undefined : decodeBody(Buffer.from(bytes));
+  return bytes.length === 0 ? undefined : decodeBody(bytes);
 }
 
 export function decodeEntries(entries: Iterable<readonly [string, Buffer]>): Record<string, unknown> {

@@ -104,7 +104,7 @@ export class Delivery<Job> implements Message<Job> {
   constructor(context: QueueContext, [id, body, delivery, failures, properties]: DeliveryFields) {
     this.#context = context;
     this.id = id;
-    this.#reference = parseReference(body) && Buffer.from(body);
+    this.#reference = parseReference(body) && body;
     this.body = (this.#reference ? undefined : decodeBody(body)) as Job;
     this.deliveries = deliveryCountOf(delivery);
     this.failures = failures;

@@ -3,6 +3,7 @@
  * retry keeps its sequence number and gets the cached response, so each command runs at most once.
  */
 
+import { toOwned } from '../../../encoding/owned-bytes.js';
 import { ConcordError, type ErrorCode, type ErrorDetails } from '../../../errors.js';
 import type { TimerHeap } from '../../../platform/timer-heap.js';
 import { traitsOf } from '../../../schema/operations.js';
@@ -572,6 +573,7 @@ export class Lane implements BatchingLane {
   #onPending(call: Call, response: MessageOf<'pending'>, link: Link): void {
     if (call.stage === 'numbered') {
       this.#pipeline.markPending(call);
+      call.body = toOwned(call.body);
     } else if (call.isVoided) {
       this.#pipeline.route.backOff();
     }

@@ -30,7 +30,7 @@ describe('deduplication of cache writes', () => {
     const outcome = createOutcome();
     expect(beginWrite(deduplicator, 1)).to.equal(undefined);
     expect(deduplicator.complete(1, 1, outcome)).to.deep.equal({});
-    expect(beginWrite(deduplicator, 1)).to.equal(outcome);
+    expect(beginWrite(deduplicator, 1)).to.deep.equal(outcome);
   });
 
   it('discards a response once the client confirms it, and does not apply a late duplicate', () => {
@@ -77,7 +77,7 @@ describe('deduplication of cache writes', () => {
     const outcome = createOutcome();
     beginWrite(deduplicator, 1);
     deduplicator.complete(1, 1, outcome);
-    expect(beginWrite(deduplicator, 1, { now_ms: 120_000 })).to.equal(outcome);
+    expect(beginWrite(deduplicator, 1, { now_ms: 120_000 })).to.deep.equal(outcome);
   });
 
   it('evicts a client after a minute of inactivity, unless it has a write in flight', () => {
