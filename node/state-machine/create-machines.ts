@@ -86,8 +86,7 @@ export function createCoordinationMachine(
   tables.work.rows_max = limits.work_rows_max ?? WORK_ROWS_MAX;
   const sessions = new SessionService(tables, limits.sessions_max);
   const clientOf = (session: number) => sessions.clientOf(session);
-  const ttlOf = (session: number) => sessions.find(session)?.ttl_ms ?? 0;
-  const locks = new ClusterLockService(tables, clientOf, ttlOf, limits.locks, counts.locks);
+  const locks = new ClusterLockService(tables, clientOf, limits.locks, counts.locks);
   const semaphores = new SemaphoreService(tables, sessions, limits.semaphores);
   semaphores.onPermitsRevoked = (session, owner, name, effects) =>
     locks.notifyPermitsRevoked(session, owner, name, effects);

@@ -27,7 +27,7 @@ import { type HoldRecord, LOCK_LIMITS, type LockLimits } from './model.js';
 import { EXCLUSIVE, type Mode } from './modes.js';
 import { LockQueries, type LockView } from './queries.js';
 import { type ClientNameLookup, LockRejections } from './rejections.js';
-import { ReleaseHandler, type SessionTtlLookup } from './release-handler.js';
+import { ReleaseHandler } from './release-handler.js';
 import { LockTables } from './state.js';
 import type { HeldTokens } from './token-tracker.js';
 import { decodeAcquire, decodeRelease } from './wire.js';
@@ -78,13 +78,7 @@ export class ClusterLockService implements GroupService<typeof LOCK_SERVICE> {
     'lock.fence': (argument) => this.#queries.checkFence(argument),
   };
 
-  constructor(
-    tables: Tables,
-    clientOf: ClientNameLookup,
-    ttlOf: SessionTtlLookup,
-    limits: LockLimits = LOCK_LIMITS,
-    counts = new LockCounts(),
-  ) {
+  constructor(tables: Tables, clientOf: ClientNameLookup, limits: LockLimits = LOCK_LIMITS, counts = new LockCounts()) {
     const rejections = new LockRejections(clientOf);
     this.counts = counts;
     this.#limits = limits;
@@ -92,7 +86,7 @@ export class ClusterLockService implements GroupService<typeof LOCK_SERVICE> {
     this.#events = new LockEvents(tables, limits);
     this.#grantRules = new GrantRules(this.#tables, this.counts, rejections);
     this.#acquireHandler = new AcquireHandler(this.#grantRules, rejections, this.counts, limits);
-    this.#releaseHandler = new ReleaseHandler(this.#grantRules, rejections, this.#events, this.counts, ttlOf);
+    this.#releaseHandler = new ReleaseHandler(this.#grantRules, rejections, this.#events, this.counts);
     this.#leaseHandler = new LeaseHandler(this.#grantRules, this.#acquireHandler, limits);
     this.#queries = new LockQueries(this.#tables, clientOf);
   }

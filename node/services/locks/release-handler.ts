@@ -16,30 +16,19 @@ import type { LockRevocation } from './row-formats.js';
 import type { LockTables } from './state.js';
 import { encodeIntegers } from './wire.js';
 
-/** Returns a session's TTL in ms, or 0 if the session is not open. */
-export type SessionTtlLookup = (session: number) => number;
-
 export class ReleaseHandler {
   readonly #tables: LockTables;
   readonly #grantRules: GrantRules;
   readonly #rejections: LockRejections;
   readonly #events: LockEvents;
   readonly #counts: LockCounts;
-  readonly #ttlOf: SessionTtlLookup;
 
-  constructor(
-    grantRules: GrantRules,
-    rejections: LockRejections,
-    events: LockEvents,
-    counts: LockCounts,
-    ttlOf: SessionTtlLookup,
-  ) {
+  constructor(grantRules: GrantRules, rejections: LockRejections, events: LockEvents, counts: LockCounts) {
     this.#tables = grantRules.state;
     this.#grantRules = grantRules;
     this.#rejections = rejections;
     this.#events = events;
     this.#counts = counts;
-    this.#ttlOf = ttlOf;
   }
 
   /** Lowers the hold count by `times` (0: releases the lock fully). Responds with [mode, remaining count, token]. */
@@ -108,12 +97,12 @@ export class ReleaseHandler {
       this.#tables.setMinHold(hold, { time: Math.min(time, endsAt), date: Math.min(date, endDate) });
   }
 
-  /** Starts the lock delay of a lost hold, whose holder can take `notice_ms` to notice the loss. */
-  #startDelay(hold: HoldRecord, context: ApplyContext, notice_ms = 0): void {
+  /** Starts the lock delay of a lost hold. */
+  #startDelay(hold: HoldRecord, context: ApplyContext): void {
     const { at } = context;
     const { lock, delay_ms } = hold;
     if (delay_ms === 0) return;
-    const until = Math.min(at.time + notice_ms + delay_ms, this.#delayCutoffOf(hold, context));
+    const until = Math.min(at.time + delay_ms, this.#delayCutoffOf(hold, context));
     this.#tables.extendDelay(lock, Math.max(until, at.time + 1));
   }
 
@@ -154,7 +143,7 @@ export class ReleaseHandler {
     const { lock, owner } = hold;
     this.#events.add(owner, PERMISSION_LOST_EVENT, lock.name, lock.token, 0);
     this.#endHold(hold, LOCK_EVENT_KINDS.revoked, context);
-    this.#startDelay(hold, context, revocationRespectsDelay(context) ? this.#ttlOf(owner.session) : 0);
+    this.#startDelay(hold, context);
     this.#grantRules.serveWaiters(context);
     this.#tables.flushRows();
     this.#events.deliver(context.effects);
@@ -202,11 +191,11 @@ export class ReleaseHandler {
     this.#grantRules.endHold(hold, context);
   }
 
-  /** The holder may still be running. If it is cut off or stopped, it trusts the lock for up to its session's TTL. */
+  /** The lock delay applies, because the holder may still be running. */
   #endRevokedHold(hold: HoldRecord, context: ApplyContext): void {
     this.#endHold(hold, LOCK_EVENT_KINDS.revoked, context);
     if (revocationRespectsDelay(context) && this.#tables.delayCutoffOf(hold) > context.at.time)
-      this.#startDelay(hold, context, this.#ttlOf(hold.owner.session));
+      this.#startDelay(hold, context);
   }
 
   #requestRelease(hold: HoldRecord, after_ms: number, { at }: ApplyContext): void {

@@ -27,7 +27,7 @@ export interface AcquireOptions extends CallOptions, LongRunningOptions {
   readonly min_hold_ms?: number;
   /**
    * If the session ends while it holds the lock, or the lock is revoked, no other owner can acquire the lock for this
-   * many milliseconds. A revocation adds the session's TTL to a delay above 0. Default: 0.
+   * many milliseconds. Default: 0.
    */
   readonly delay_ms?: number;
   /** A note of up to 255 characters, which `concord lock` shows with the holder. Default: none. */

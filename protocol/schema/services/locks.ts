@@ -333,7 +333,7 @@ export const LOCK_SERVICE = {
       argument: REVOKE_PARAMS,
       result: tuple(named('token or 0', u53), countField('holders')),
       description:
-        'Takes a lock away from all its holders, and notifies them through `lock.news`. If `after_ms` is 0, the revocation is immediate and the result has the revoked fencing token. Otherwise the holders are asked to release the lock within `after_ms`. A minimum hold also ends after `after_ms`. The lock then stays unavailable for the lock delay of each revoked hold that has one, plus the TTL of its session. With `ignore_delay`, or until all nodes run 0.11.0, lock delays end after `after_ms` too.',
+        'Takes a lock away from all its holders, and notifies them through `lock.news`. If `after_ms` is 0, the revocation is immediate and the result has the revoked fencing token. Otherwise the holders are asked to release the lock within `after_ms`. A minimum hold also ends after `after_ms`. The lock then stays unavailable for the lock delay of each revoked hold. With `ignore_delay`, or until all nodes run 0.11.0, lock delays end after `after_ms` too.',
       text: ({ lock, after_ms, ignore_delay }) =>
         `revoke ${lock}${formatMsFlag('after', after_ms)}${ignore_delay ? ' --ignore-delay' : ''}`,
     }),

@@ -4,12 +4,7 @@ import { RULES_V9, RULES_V10, RULES_V11 } from '../../../node/engine/rules.js';
 import { NEWEST_ENTRY_VERSION } from '../../../node/raft/entry-batch.js';
 import { decode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../../protocol/schema/operations.js';
-import {
-  LEASE_ACQUIRE_PARAMS,
-  LOCK_MODES,
-  LOCK_SERVICE,
-  REVOKE_PARAMS,
-} from '../../../protocol/schema/services/locks.js';
+import { LEASE_ACQUIRE_PARAMS, LOCK_MODES, LOCK_SERVICE } from '../../../protocol/schema/services/locks.js';
 import { declarationOf } from '../clients.js';
 import { RandomChoices } from '../random-choices.js';
 import { ReplicaPair } from '../replica-pair.js';
@@ -52,10 +47,7 @@ describe('a replica that is rebuilt while leases are held, awaited and revoked',
       const lease = LEASE_ACQUIRE_PARAMS.toTuple({ lock: 'k', id, owner, mode, ttl_ms: 300, wait_ms, min_hold_ms });
       const [number = 0] = send('lease.acquire', lease) ?? [];
       if (min_hold_ms > 0) send('lock.acquire', [1, [['m', mode]], wait_ms, 100, 50, 0, '', min_hold_ms]);
-      // A generated lock delay can last an hour, and would keep all later rounds from getting a lease.
-      const ignore_delay = pair.rulesVersion >= RULES_V11 && round % 2 === 0;
-      if (random.chance(0.3))
-        send('lock.revoke', REVOKE_PARAMS.toTuple({ lock: 'k', after_ms: random.below(3) * 300, ignore_delay }));
+      if (random.chance(0.3)) send('lock.revoke', ['k', random.below(3) * 300]);
       if (min_hold_ms > 0 && pair.rulesVersion >= RULES_V11 && round % 3 === 0)
         send('lock.revoke', ['m', round % 2 === 0 ? 0 : 40, round % 4 < 2]);
       pair.restartRebuiltReplica(random.chance(0.7));

@@ -333,8 +333,7 @@ export class LockChecker {
         const hasDied = ended.includes(owner.session) && !(expiresAt > 0 && expiresAt <= time);
         const isRevoked = this.#revocationRespectsDelay && revoked.has(`${ownerNameOf(owner)} ${name}`);
         if (delay_ms === 0 || !(hasDied || isRevoked)) continue;
-        const notice_ms = isRevoked ? (this.#sessions.find(owner.session)?.ttl_ms ?? 0) : 0;
-        const end = Math.min(time + notice_ms + delay_ms, this.#graceEnds.get(hold) ?? Number.POSITIVE_INFINITY);
+        const end = Math.min(time + delay_ms, this.#graceEnds.get(hold) ?? Number.POSITIVE_INFINITY);
         this.#lockDelayEnds.set(name, Math.max(this.#lockDelayEnds.get(name) ?? 0, end));
         if (isRevoked && end > Math.max(time, this.#state.locks.get(name)?.blockedUntil ?? 0))
           throw new InvariantViolation(`${name} was revoked from ${ownerNameOf(owner)} without its lock delay`);

@@ -25,8 +25,6 @@ import {
 } from '../../../protocol/schema/services/locks.js';
 import { commandEnvelope, responseOf, TestReplica } from './test-replica.js';
 
-export const SESSION_TTL_MS = 10_000;
-
 /** A lock to request: 'k' for exclusive mode, or 'k:s' with an explicit mode. */
 export type LockNameAndMode = string;
 
@@ -64,7 +62,7 @@ export class LockGroup {
   }
 
   openSession(client = 'cli'): LockSession {
-    const applied = this.recordOutcomes(this.replica.run(0, 0, 'session.open', [client, SESSION_TTL_MS]));
+    const applied = this.recordOutcomes(this.replica.run(0, 0, 'session.open', [client, 10_000]));
     return new LockSession(this, responseOf(applied.outcome) as number);
   }
 

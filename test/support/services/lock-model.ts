@@ -4,7 +4,6 @@
  */
 
 import { RULES_V10, RULES_V11 } from '../../../node/engine/rules.js';
-import { SESSION_TTL_MS } from './lock-fixture.js';
 import {
   type AcquireArguments,
   compareOwners,
@@ -313,8 +312,8 @@ export class LockModel {
   #evictHolder(hold: ModelHold, kind: number): void {
     this.#emitEvent(hold, kind, this.time - hold.grantedAt);
     this.#endHold(hold);
-    const delayEnd = Math.min(this.time + SESSION_TTL_MS + hold.delay, hold.delayCutoff);
-    if (kind === 2 && hold.delay > 0 && delayEnd > this.time) this.#setLockDelay(hold.lock, delayEnd);
+    const delayEnd = Math.min(this.time + hold.delay, hold.delayCutoff);
+    if (kind === 2 && delayEnd > this.time) this.#setLockDelay(hold.lock, delayEnd);
   }
 
   #emitEvent({ ownerKey, lock }: ModelHold, kind: number, ms: number): void {

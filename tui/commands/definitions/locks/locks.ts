@@ -309,7 +309,7 @@ export const LOCK_COMMANDS = {
     returns: '{lock, burnt, holders}',
     help: 'forcibly take a lock from its holders',
     details:
-      'The holders are notified immediately, and those of HTTP leases at their next renewal. With --after, a lock that is released within the grace period is not revoked. Leases and a minimum hold end too.\nA revoked lock stays unavailable for its lock delay (`acquire --delay`; `with-lock` sets one), so that its holder can stop. The session TTL is added to that delay, because the holder could be cut off. A lock delay that has already begun continues. `lock` shows the remaining time.\n`burnt`: the fencing token that is now invalid; null if the lock was not held, or if --after defers the revocation.\n`holders`: the number of holders of the lock.',
+      'The holders are notified immediately, and those of HTTP leases at their next renewal. With --after, a lock that is released within the grace period is not revoked. Leases and a minimum hold end too.\nA revoked lock stays unavailable for its lock delay (`acquire --delay`; `with-lock` sets one), so that its holder can stop. A lock delay that has already begun continues. `lock` shows the remaining time.\n`burnt`: the fencing token that is now invalid; null if the lock was not held, or if --after defers the revocation.\n`holders`: the number of holders of the lock.',
     examples: ['revoke build --yes', 'revoke build --after 10s --yes', 'revoke build --ignore-delay --yes'],
     format: 'record',
     async run({ arguments: { lock }, flags: { after = 0, 'ignore-delay': ignore_delay = false } }, call) {

@@ -8,7 +8,6 @@ import {
   createThreeSessions,
   LockGroup,
   type LockSession,
-  SESSION_TTL_MS,
 } from '../../../../support/services/lock-fixture.js';
 
 /** A TTL of 1,000 ms on a clock that is 5 % slow, as measured by a clock that is 5 % fast and rounds down. */
@@ -174,18 +173,18 @@ describe('lock leases', () => {
     }
 
     for (const after of [0, 500])
-      it(`waits for the TTL and the lock delay of a holder that may be cut off, after a grace period of ${after} ms`, () => {
+      it(`starts the holder's lock delay after a grace period of ${after} ms`, () => {
         a.acquire('k', { delay: 700 });
         b.revoke('k', after);
         if (after > 0) group.wait(after);
-        expectBlockedFor(SESSION_TTL_MS + 700);
+        expectBlockedFor(700);
       });
 
     it('leaves a lock delay that has begun', () => {
       a.acquire('k', { delay: 700 });
       b.revoke('k');
       b.revoke('k');
-      expectBlockedFor(SESSION_TTL_MS + 700);
+      expectBlockedFor(700);
     });
 
     it('starts no lock delay if the holder releases the lock within the grace period', () => {

@@ -11,7 +11,6 @@ import {
   LockGroup,
   type LockSession,
   modeLetter,
-  SESSION_TTL_MS,
 } from '../../../../support/services/lock-fixture.js';
 import { LockModel } from '../../../../support/services/lock-model.js';
 
@@ -235,7 +234,7 @@ class ServiceAndModel {
       expect(reported.map(([, ...row]) => row)).to.deep.equal(this.model.eventsBySession.get(session) ?? []);
     }
     this.group.expire(...this.sessions);
-    this.group.wait(SESSION_TTL_MS + 1000);
+    this.group.wait(1000);
     expect(this.group.resourceUsage()).to.deep.equal({});
     expect(this.group.coordination.machine.deadline()).to.equal(Number.POSITIVE_INFINITY);
     expect(this.group.locks.lowestHeldToken(500)).to.equal(501);
