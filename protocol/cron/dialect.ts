@@ -3,9 +3,9 @@
  * expression that Concord would misread is rejected, never reinterpreted. Each reason names the equivalent, if any.
  */
 import type { CronPattern } from 'croner';
-import { parsePattern } from './pattern.js';
+import { isSingleDate, matchIsoDate, parsePattern } from './pattern.js';
 import { nextCronTime } from './search.js';
-import { UnknownTimeZoneError } from './time-zone.js';
+import { UnknownTimeZoneError } from './zone-names.js';
 
 const WEEKDAYS = ['SUN', 'MON', 'TUE', 'WED', 'THU', 'FRI', 'SAT'];
 const MONTHS = ['JAN', 'FEB', 'MAR', 'APR', 'MAY', 'JUN', 'JUL', 'AUG', 'SEP', 'OCT', 'NOV', 'DEC'];
@@ -58,7 +58,7 @@ export function findScheduleAmbiguity(expression: string, timezone: string): str
   const [resolved, alternatives] = AMBIGUOUS_ZONES.get(timezone.toUpperCase()) ?? [];
   if (resolved !== undefined)
     return `time zone ${timezone} is ambiguous and would be read as ${resolved}: write ${resolved} if you mean that zone, or another full name such as ${alternatives}`;
-  const reason = findFieldAmbiguity(splitFields(expression));
+  const reason = isSingleDate(expression) ? findDateAmbiguity(expression) : findFieldAmbiguity(splitFields(expression));
   return reason && `cron expression \`${expression}\` ${reason}`;
 }
 
@@ -66,8 +66,16 @@ export function findScheduleAmbiguity(expression: string, timezone: string): str
 export function describeCronError(expression: string, error: unknown): string {
   const { message } = error as Error;
   if (error instanceof UnknownTimeZoneError) return message;
+  if (isSingleDate(expression)) return `the date \`${expression}\` does not exist: check its day and month`;
   const detail = message.replace(/^.*Original error: |^Cron\w+: /s, '').replace(/\.$/, '');
   return `cron expression \`${expression}\` ${describeOtherDialect(expression.trim()) ?? `is invalid (${detail}): ${SYNTAX_HINT}`}`;
+}
+
+function findDateAmbiguity(expression: string): string | undefined {
+  if (matchIsoDate(expression) !== undefined) return undefined;
+  const [, date] = /^at\((.*)\)$/i.exec(expression.trim()) ?? [];
+  if (date !== undefined) return `is wrapped in the AWS syntax at(...), which is not supported: use \`${date}\``;
+  return 'is not an ISO 8601 date, so its day, month or time zone could be misread: for a single run, write `2030-01-31T08:00` for that time in the time zone of the schedule, or `2030-01-31T08:00Z` for UTC';
 }
 
 function findFieldAmbiguity(fields: readonly string[]): string | undefined {
@@ -104,8 +112,6 @@ function describeOtherDialect(expression: string): string | undefined {
     const fields = splitFields(inner);
     return `is wrapped in the AWS syntax cron(...), which is not supported: use \`${fields.length === 6 ? translateAws(fields) : inner}\``;
   }
-  const [, date] = /^at\((.*)\)$/i.exec(expression) ?? [];
-  if (date !== undefined) return `is wrapped in the AWS syntax at(...), which is not supported: use \`${date}\``;
   if (/^(rate\(|@every\b)/i.test(expression)) {
     const parts = [...expression.matchAll(/([\d.]+)\s*(ms|[smhd])/g)];
     const ms = parts.reduce((sum, [, count, unit = '']) => sum + Number(count) * (UNIT_MS[unit] ?? 1), 0);

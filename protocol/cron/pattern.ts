@@ -2,6 +2,7 @@
 import { CronPattern } from 'croner';
 
 const DAY_MS = 86_400_000;
+const ISO_DATE = /^\d{4}-\d\d-\d\d[T ](?:[01]\d|2[0-3])(?::[0-5]\d){1,2}(?:\.\d{1,9})?(Z|[+-]\d\d(?::?\d\d)?)?$/i;
 /** A cached pattern takes about 4 kB, or 14 kB if it lists years. */
 const CACHED_PATTERNS_MAX = 1024;
 const patternCache = new Map<string, CronPattern>();
@@ -11,6 +12,12 @@ let defaultYears: { readonly startYear: number; readonly years: number[] } | und
 /** True for a single date such as 2030-01-01T08:00, which has no cron fields. */
 export function isSingleDate(expression: string): boolean {
   return expression.indexOf(':') > 0 && !expression.includes('=');
+}
+
+/** Returns undefined unless a single date has the ISO 8601 format. The day can still be beyond the end of its month. */
+export function matchIsoDate(expression: string): { readonly text: string; readonly hasOffset: boolean } | undefined {
+  const [text, offset] = ISO_DATE.exec(expression.trim()) ?? [];
+  return text === undefined ? undefined : { text, hasOffset: offset !== undefined };
 }
 
 /** Parses a cron expression. It can have steps such as `0/15`. @throws Error if `expression` is invalid */
@@ -28,6 +35,9 @@ export function getSearchPattern(expression: string, startYear: number): CronPat
   else pattern.year = selectDistinctCalendarYears(pattern.year, startYear);
   if (pattern.starYear) defaultYears = { startYear, years: pattern.year };
   pattern.starYear = false;
+  // Unlike Croner, Debian's cron also counts lists, ranges and steps as fixed times. Nicknames are already replaced.
+  const fields = pattern.pattern.trim().split(/\s+/);
+  pattern.isFixedTime = !/[*?]/.test((fields.length === 5 ? fields.slice(0, 2) : fields.slice(1, 3)).join());
   if (patternCache.size === CACHED_PATTERNS_MAX) patternCache.clear();
   patternCache.set(key, pattern);
   return pattern;

@@ -25,6 +25,8 @@ describe('cron syntax', () => {
     ['0 0 12 LW * ? 2027', '01-29T12:00 02-26T12:00 03-31T12:00'],
     ['0 0 12 6W * ?', '01-06T12:00 02-05T12:00 03-05T12:00'],
     ['2027-03-01T08:00', '03-01T08:00'],
+    ['2027-03-01 08:00:00.000+0200', '03-01T06:00'],
+    ['0 0 0 1 2 * 2027', '02-01T00:00'],
   ] as const;
   for (const [cron, runs] of acceptedCases)
     it(`runs \`${cron}\` at ${runs}`, () => {
@@ -66,6 +68,11 @@ describe('cron syntax', () => {
     ['0 0 30 2 *', 'no future time'],
     ['0 0 0 1 1 * 2020', 'no future time'],
     ['0 0 12 L-3 * ?', 'L-3'],
+    ['01.02.2037 08:00', 'ISO 8601'],
+    ['Sun, 01 Feb 2037 08:00:00 GMT', 'ISO 8601'],
+    ['2037-02-01 08:00 UTC', 'ISO 8601'],
+    ['2037-02-30T08:00', 'does not exist'],
+    ['2020-02-01T08:00', 'no future time'],
     ['every day', 'minute hour day month weekday'],
   ] as const;
   for (const [cron, reason] of rejectedCases)
@@ -94,6 +101,19 @@ describe('time zone of a schedule', () => {
   });
 });
 
+describe('a schedule that release 0.10.0 has stored', () => {
+  it('runs in a time zone that only Intl knows', () => {
+    const zones = { JST: '+09', bst: '+06', 'SystemV/PST8': '-08', 'SystemV/EST5EDT': '-04', 'SystemV/AST4ADT': '-03' };
+    for (const [zone, offset] of Object.entries(zones))
+      expect(previewCronRuns('0 3 1 7 *', zone, NOW_MS)[0]).to.equal(`2027-07-01T03:00:00${offset}:00`);
+  });
+
+  it('keeps the time of a single run whose date is not in the ISO format', () => {
+    for (const zone of ['Europe/Berlin', '+01:00'])
+      expect(previewCronRuns('01.02.2037 08:00', zone, NOW_MS)).to.deep.equal(['2037-01-02T08:00:00+01:00']);
+  });
+});
+
 describe('cron schedule at a daylight-saving change', () => {
   const runs = (cron: string, after: string) =>
     previewCronRuns(cron, 'Europe/Berlin', Date.parse(after))
@@ -109,13 +129,18 @@ describe('cron schedule at a daylight-saving change', () => {
     expect(runs('30 2 * * *', AUTUMN)).to.equal('31T02:30+02 01T02:30+01 02T02:30+01');
   });
 
-  it('omits runs in the skipped hour if the schedule runs several times a day', () => {
-    expect(runs('30 * * * *', SPRING)).to.equal('28T01:30+01 28T03:30+02 28T04:30+02');
-    expect(runs('30 2,14 * * *', SPRING)).to.equal('28T14:30+02 29T02:30+02 29T14:30+02');
+  it('runs each of several fixed times once, and merges those that are skipped together', () => {
+    expect(runs('30 2,14 * * *', AUTUMN)).to.equal('31T02:30+02 31T14:30+01 01T02:30+01');
+    expect(runs('0,30 2 * * SUN', SPRING)).to.equal('28T03:00+02 04T02:00+02 04T02:30+02');
   });
 
-  it('runs in both occurrences of the repeated hour if the schedule runs several times a day', () => {
-    expect(runs('30 * * * *', AUTUMN)).to.equal('31T02:30+02 31T02:30+01 31T03:30+01');
-    expect(runs('30 2,14 * * *', AUTUMN)).to.equal('31T02:30+02 31T02:30+01 31T14:30+01');
+  it('omits runs in the skipped hour if the hour or minute has a wildcard', () => {
+    expect(runs('30 * * * *', SPRING)).to.equal('28T01:30+01 28T03:30+02 28T04:30+02');
+  });
+
+  it('runs in both occurrences of the repeated hour if the hour or minute has a wildcard', () => {
+    for (const cron of ['30 * * * *', '0 30 ? * * *'])
+      expect(runs(cron, AUTUMN)).to.equal('31T02:30+02 31T02:30+01 31T03:30+01');
+    expect(runs('@hourly', AUTUMN)).to.equal('31T02:00+02 31T02:00+01 31T03:00+01');
   });
 });

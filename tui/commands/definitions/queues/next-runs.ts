@@ -2,7 +2,7 @@
 import { RemoteQueueAdmin } from '../../../../protocol/client/queues/queue-admin.js';
 import type { CallOptions, Queue } from '../../../../protocol/client/types.js';
 import { nextCronTime } from '../../../../protocol/cron/search.js';
-import { TimeZone } from '../../../../protocol/cron/time-zone.js';
+import { toZonedTime } from '../../../../protocol/cron/zone-names.js';
 import { ConcordError } from '../../../../protocol/errors.js';
 import { SCHEDULE_TIME_MAX } from '../../../../protocol/schema/services/queues/schedules.js';
 
@@ -15,7 +15,7 @@ export function previewCronRuns(cron: string, timezone: string, from = Date.now(
     for (let after: number | null = from; runs.length < PREVIEW_RUN_COUNT;) {
       after = nextCronTime(cron, timezone, after);
       if (after === null || after > end) break;
-      runs.push(formatIsoTime(after, TimeZone.fromName(timezone).offsetAt(after)));
+      runs.push(formatIsoTime(after, timezone));
     }
     return runs;
   } catch {
@@ -41,7 +41,7 @@ export async function previewIntervalRuns(
         const first = Date.now() + next_ms;
         const runs = Array.from({ length: PREVIEW_RUN_COUNT }, (_, i) => first + i * every_ms);
         // The estimate is late by the time that the response took, which must not hide a run exactly at the end.
-        return runs.filter((run) => Math.floor(run / 1000) * 1000 <= end).map((run) => formatIsoTime(run, 0));
+        return runs.filter((run) => Math.floor(run / 1000) * 1000 <= end).map((run) => formatIsoTime(run, ''));
       }
       const last = rows.at(-1)?.name;
       if (last === undefined || last === after) return [];
@@ -54,8 +54,8 @@ export async function previewIntervalRuns(
 }
 
 /** Formats as ISO 8601 without fractional seconds, such as 2027-01-05T03:00:00+01:00. */
-function formatIsoTime(instant: number, offset_ms: number): string {
-  const local = new Date(instant + offset_ms).toISOString().slice(0, -'.000Z'.length);
-  if (offset_ms === 0) return `${local}Z`;
-  return `${local}${offset_ms < 0 ? '-' : '+'}${new Date(Math.abs(offset_ms)).toISOString().slice(11, 16)}`;
+function formatIsoTime(instant: number, timezone: string): string {
+  return toZonedTime(instant, timezone)
+    .toString({ smallestUnit: 'second', timeZoneName: 'never' })
+    .replace('+00:00', 'Z');
 }

@@ -2,8 +2,8 @@
  * Tests that searches with client-controlled input take a bounded number of steps, and return what a naive search
  * would.
  */
+import { mock } from 'node:test';
 import { expect } from 'chai';
-import { Cron } from 'croner';
 import * as fc from 'fast-check';
 import { matchesGlob } from '../../../../../node/engine/glob.js';
 import { decodeEntry, encodeTimestampEntry } from '../../../../../node/engine/log-entries.js';
@@ -11,44 +11,18 @@ import { CronPlanner } from '../../../../../node/replication/leader/cron-planner
 import { WorkBudget } from '../../../../../node/requests/work-budget.js';
 import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
 import { nextCronTime } from '../../../../../protocol/cron/search.js';
-import { TimeZone } from '../../../../../protocol/cron/time-zone.js';
 import { TestReplica } from '../../../../support/services/test-replica.js';
 import { stub } from '../../../../support/stub.js';
 
 const WALL_TIME_MS = Date.parse('2026-12-01T00:00:00Z');
 
 describe('the cron search', () => {
-  it('returns the same times as the Croner library around changes of the UTC offset', () => {
-    const transitions = [
-      ['Europe/Berlin', '2027-03-28T01:00:00Z'],
-      ['Europe/Berlin', '2027-10-31T01:00:00Z'],
-      ['Australia/Lord_Howe', '2027-04-03T15:00:00Z'],
-      ['America/Santiago', '2027-09-05T04:00:00Z'],
-      ['America/Nuuk', '2027-03-28T01:00:00Z'],
-    ] as const;
-    const expressions = ['30 2 * * *', '*/20 2 * * *', '45 1 * * *', '15 0 * * *', '30 23 * * *', '0,45 * * * *'];
-    for (const [timezone, transition] of transitions)
-      for (const expression of [...expressions, '0 0 29 2 +1', '0 0 0 1 1 * 2400', '2027-10-31T02:30'])
-        for (const minutes of [-3000, -61, -1, -1 / 60, 0, 29, 61]) {
-          const wall = Date.parse(transition) + minutes * 60_000;
-          const expected = new Cron(expression, { timezone, paused: true }).nextRun(new Date(wall))?.getTime() ?? null;
-          expect(nextCronTime(expression, timezone, wall), `${expression} ${timezone} ${minutes}`).to.equal(expected);
-        }
-  });
+  afterEach(() => mock.reset());
 
-  it('stops after a few hundred steps if every matching time is in an hour skipped by daylight saving time', () => {
-    const zone = TimeZone.fromName('Europe/Berlin');
-    let steps = 0;
-    zone.offsetAt = (instant) => {
-      if (++steps > 1000) throw new Error('too many steps');
-      return TimeZone.prototype.offsetAt.call(zone, instant);
-    };
-    try {
-      expect(nextCronTime('* * 2 * 3 0#L 1-9999', 'Europe/Berlin', WALL_TIME_MS)).to.equal(null);
-      expect(steps).to.be.above(0);
-    } finally {
-      Reflect.deleteProperty(zone, 'offsetAt');
-    }
+  it('stops after a few dozen steps if every matching time is in an hour skipped by daylight saving time', () => {
+    const steps = mock.method(Temporal.ZonedDateTime.prototype, 'getTimeZoneTransition').mock;
+    expect(nextCronTime('* * 2 * 3 0#L 1-9999', 'Europe/Berlin', WALL_TIME_MS)).to.equal(null);
+    expect(steps.callCount()).to.be.within(1, 100);
   });
 });
 

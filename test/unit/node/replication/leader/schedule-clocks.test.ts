@@ -1,12 +1,12 @@
 /**
  * Tests schedules under the rules of release 0.3.0: late runs, clock corrections, and leaders that lack a time zone.
  */
+import { mock } from 'node:test';
 import { expect } from 'chai';
 import { encodeTimestampEntry } from '../../../../../node/engine/log-entries.js';
 import { RULES_V3 } from '../../../../../node/engine/rules.js';
 import { NEWEST_ENTRY_VERSION } from '../../../../../node/raft/entry-batch.js';
 import { ShardQueueService } from '../../../../../node/services/queues/queues.js';
-import { TimeZone, UnknownTimeZoneError } from '../../../../../protocol/cron/time-zone.js';
 import type { ResultOf } from '../../../../../protocol/schema/operations.js';
 import { PRODUCER } from '../../../../support/services/queue-shard-fixture.js';
 import { encodePlanEntry } from '../../../../support/services/released-entries.js';
@@ -170,16 +170,11 @@ describe('a cron schedule created by release 0.2.0', () => {
 });
 
 describe('a leader that does not know the time zone of a schedule', () => {
-  const { fromName } = TimeZone;
-  const hideTimeZones = () => {
-    TimeZone.fromName = (name) => {
-      if (name === '') return fromName(name);
-      throw new UnknownTimeZoneError(name);
-    };
-  };
-  const restoreTimeZones = () => {
-    TimeZone.fromName = fromName;
-  };
+  const hideTimeZones = () =>
+    mock.method(Temporal.Instant.prototype, 'toZonedDateTimeISO', () => {
+      throw new RangeError('unknown time zone');
+    });
+  const restoreTimeZones = () => mock.reset();
   afterEach(restoreTimeZones);
 
   it('produces the planned run, logs the problem once, and leaves planning to a later leader', () => {
