@@ -15,7 +15,7 @@ import {
   noOptions,
   OptionNames,
   valueOrOmit,
-  withoutSignal,
+  withoutEvent,
   withSurplus,
 } from '../protocol/client/session/option-names.js';
 import { NUMERIC_SETTINGS, type NumericSettingName } from '../protocol/config/numeric-settings.js';
@@ -400,7 +400,7 @@ function createTestCluster(supervisor: Supervisor, faultMode: FaultMode): TestCl
     },
     async close(...unused: unknown[]) {
       // As a hook of node:test, this method gets the context of the test or suite.
-      if (!('signal' in Object(Object.getPrototypeOf(unused[0] ?? {})))) rejectSurplus('close', withoutSignal(unused));
+      if (!('signal' in Object(Object.getPrototypeOf(unused[0] ?? {})))) rejectSurplus('close', withoutEvent(unused));
       closing.abort();
       await Promise.all(Array.from(clients, async (client) => (await client)?.close()));
       await supervisor.detach();

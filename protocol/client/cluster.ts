@@ -35,7 +35,7 @@ import { fullResponse } from './session/calls/results.js';
 import { type ClientSettings, ClusterConnection } from './session/connection.js';
 import { ConnectionMonitor } from './session/connection-monitor.js';
 import { checkInterval, NodeObservers } from './session/observe.js';
-import { withoutSignal, withSurplus } from './session/option-names.js';
+import { withoutEvent, withSurplus } from './session/option-names.js';
 import { ping } from './session/ping.js';
 import type { EndOfCode } from './session/session-keeper.js';
 import type {
@@ -393,7 +393,7 @@ export class Client implements Cluster {
 
   close(...unused: unknown[]): Promise<void> {
     return tryAsync(() => {
-      CLUSTER_OPTIONS.close.checkSurplusArgument(...withoutSignal(unused));
+      CLUSTER_OPTIONS.close.checkSurplusArgument(...withoutEvent(unused));
       return this.#connection.close();
     });
   }

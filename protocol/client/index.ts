@@ -19,7 +19,7 @@ import {
 } from './session/arguments.js';
 import type { ClientSettings } from './session/connection.js';
 import { checkTelemetry } from './session/telemetry.js';
-import type { Cluster, ConnectOptions } from './types.js';
+import type { Cluster, ConnectOptions, Defined } from './types.js';
 
 export { CODES, ConcordError, type ErrorCode, type ErrorDetails } from '../errors.js';
 export type * from '../schema/node-state.js';
@@ -40,7 +40,7 @@ const DEFAULT_TIMEOUT_MS = 5000;
  * @throws ConcordError UNREACHABLE if no node responds within `timeout_ms`; INVALID for an invalid option; or the error
  * with which all nodes reject the client, such as WRONG_CLUSTER, VERSION or LOGIN_FAILED
  */
-export function connect(options: ConnectOptions): Promise<Cluster>;
+export function connect<Given = unknown>(options: Defined<ConnectOptions, Given>): Promise<Cluster>;
 export async function connect(options: ConnectOptions, ...surplus: unknown[]): Promise<Cluster> {
   if (typeof options !== 'object' || options === null)
     throwInvalid(

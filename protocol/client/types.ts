@@ -15,6 +15,7 @@ import type {
   CallOptions,
   CallResponse,
   ConnectionInfo,
+  Defined,
   NodeEvent,
   OperationOptions,
   PingOptions,
@@ -193,13 +194,13 @@ export interface Cluster extends AsyncDisposable {
    * Lists the queues that have messages, waiting workers, settings or schedules, with their counts, in name order. The
    * list has only the queues that the user may read. Each shard is read separately, so the list is not a snapshot.
    */
-  queues(options?: QueuesOptions): Promise<QueueSummary[]>;
+  queues<Given = unknown>(options?: Defined<QueuesOptions, Given>): Promise<QueueSummary[]>;
   /**
    * Adds a flow atomically: a tree of up to 1,000 jobs, in which each parent is delivered only after its children have
    * ended. Resolves with the ids of the jobs, in the shape of the flow.
    * @throws ConcordError INVALID if the queues do not share a `{tag}`; QUEUE_FULL or TOO_BIG
    */
-  flow(root: FlowJob, options?: CallOptions): Promise<FlowResult>;
+  flow<Given = unknown>(root: Defined<FlowJob, Given>, options?: CallOptions): Promise<FlowResult>;
   /**
    * Calls `run`, commits the changes that it has collected, and resolves with its result. If another writer has changed
    * a key that `run` has read, `run` is called again, so it must have no other side effects. If it throws, nothing
@@ -221,7 +222,10 @@ export interface Cluster extends AsyncDisposable {
    * @throws ConcordError CONFLICT if a check fails, with the details `key`, `version` and `value`; INVALID if the names
    * do not share a `{tag}`; STALE_RECEIPT, NOT_FOUND, QUEUE_FULL, KEY_LIMIT or TOO_BIG
    */
-  transaction(spec: TransactionSpec, options?: CallOptions): Promise<TransactionResult>;
+  transaction<Given = unknown>(
+    spec: Defined<TransactionSpec, Given>,
+    options?: CallOptions,
+  ): Promise<TransactionResult>;
   /** Returns a handle for the lock with this name, of up to 255 characters. It does not acquire the lock. */
   lock(name: string): NamedLock;
   /**

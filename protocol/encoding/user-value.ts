@@ -16,6 +16,7 @@ const ADVICE_BY_TYPE: Readonly<Record<string, string>> = {
   Set: 'use [...set]',
   Error: 'use a plain object, such as { message: error.message }',
   Promise: 'await it first',
+  'JSON.rawJSON() value': 'use JSON.parse(value.rawJSON), or a string for a number that would lose digits',
   stream: 'read it with buffer() of node:stream/consumers, or upload it with files.put()',
   ArrayBuffer: 'use Buffer.from(arrayBuffer)',
 };
@@ -53,7 +54,7 @@ export function copyAsStored(root: unknown): unknown {
     if (types.isDate(value)) return new Date(value.getTime());
     const entries = Object.entries(value).map(([name, field]) => [name, copy(field, name)]);
     const fields = entries.filter(([, field]) => field !== undefined);
-    if ((!isPlainObject(value) && findOpaqueType(value)) || (fields.length === 0 && hasHiddenData(value)))
+    if ((!isPlainData(value) && findOpaqueType(value)) || (fields.length === 0 && hasHiddenData(value)))
       throw new TypeError('the type cannot be stored');
     return Object.fromEntries(fields);
   };
@@ -110,7 +111,7 @@ class ValueEncoder {
     else if (typeof value === 'bigint') this.#throwUnsupported('a BigInt', 'convert it to a string or a number');
     else if (typeof value !== 'object' || value === null) this.#writer.nil();
     else if (Array.isArray(value)) this.#writeArray(value);
-    else if (isPlainObject(value)) this.#writeObject(value);
+    else if (isPlainData(value)) this.#writeObject(value);
     else if (types.isUint8Array(value)) this.#writer.bytes(value);
     else if (types.isDate(value)) this.#writeDate(value);
     else this.#writeInstance(value);
@@ -219,6 +220,10 @@ function usesToJson(value: unknown): boolean {
   return !isPlainObject(value) || Object.prototype.propertyIsEnumerable.call(value, 'toJSON');
 }
 
+function isPlainData(value: object): boolean {
+  return Object.getPrototypeOf(value) === Object.prototype || (isPlainObject(value) && !JSON.isRawJSON(value));
+}
+
 /** JSON omits these values from an object, and writes null for them in an array. */
 function isOmitted(value: unknown): boolean {
   return value === undefined || typeof value === 'function' || typeof value === 'symbol';
@@ -229,20 +234,27 @@ function hasHiddenData(object: object): boolean {
   const fields = Object.values(object);
   if (Reflect.ownKeys(object).length > fields.length) return true;
   const members: PropertyDescriptor[] = [];
-  let hasBehavior = false;
+  let [hasBehavior, canHideData] = [false, false];
   for (let heir = object; !isPlainObject(heir); heir = Object.getPrototypeOf(heir)) {
     const prototype: object = Object.getPrototypeOf(heir);
     for (const [name, member] of Object.entries(Object.getOwnPropertyDescriptors(prototype)))
       if (name !== 'constructor') members.push(member);
+    const source = String(prototype.constructor);
     // The source of a class without this character declares no private field.
-    hasBehavior ||= members.length > 0 || fields.length > 0 || String(prototype.constructor).includes('#');
+    hasBehavior ||= members.length > 0 || fields.length > 0 || source.includes('#');
+    // Only a constructor can put data into a closure, or into the WeakMap of a compiled private field.
+    canHideData ||= !source.startsWith('class') || /(?<![\w'"`])#[\p{ID_Start}_$]|\bconstructor\W*\(/u.test(source);
   }
   // A getter or an inherited value is data. Fields that are undefined show where a class with methods keeps its data.
-  return members.some(({ value }) => typeof value !== 'function') || (hasBehavior && !fields.includes(undefined));
+  return (
+    members.some(({ value }) => typeof value !== 'function') ||
+    (hasBehavior && canHideData && !fields.includes(undefined))
+  );
 }
 
 /** The type name of an instance whose contents are not in enumerable properties; undefined for other instances. */
 function findOpaqueType(instance: object): string | undefined {
+  if (JSON.isRawJSON(instance)) return 'JSON.rawJSON() value';
   if (types.isMap(instance)) return 'Map';
   if (types.isSet(instance)) return 'Set';
   if (types.isNativeError(instance) || instance instanceof Error) return 'Error';

@@ -11,7 +11,7 @@ import { COORDINATION_GROUP, type RequestDestination } from '../../schema/routin
 import { LINE_STATUS } from '../../schema/services/cache.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { LongRunningCall } from '../session/long-running-calls.js';
-import { withoutSignal } from '../session/option-names.js';
+import { withoutEvent } from '../session/option-names.js';
 import { Retrier } from '../session/retrier.js';
 import type { CallOptions } from '../session/types.js';
 import { CACHE_OPTIONS } from './options.js';
@@ -76,7 +76,7 @@ export class Registration<T> implements KeyRegistration<T> {
   }
 
   async close(...args: [options?: CallOptions, ...surplus: unknown[]]): Promise<void> {
-    const [rawOptions, ...surplus] = withoutSignal(args);
+    const [rawOptions, ...surplus] = withoutEvent(args);
     const options = CACHE_OPTIONS.registration.check(rawOptions, surplus);
     this.#stop();
     await this.#afterLastWrite(async () => {

@@ -1,7 +1,7 @@
 /** The public types of the cache. */
 import type { ConcordError } from '../../errors.js';
 import type { LineState } from '../../schema/services/cache.js';
-import type { CallOptions } from '../session/types.js';
+import type { CallOptions, Defined } from '../session/types.js';
 import type { KeyRegistration, KeyWatch, RegisterOptions, WatchOptions } from './watch-types.js';
 
 /**
@@ -221,14 +221,19 @@ export interface Cache<T = unknown> {
    * Sets the key's value.
    * @throws ConcordError CONFLICT if `ifVersion` does not match; TOO_BIG if the encoded value exceeds 900,000 bytes
    */
-  set(key: string, value: T, options?: SetOptions): Promise<WriteResult>;
+  set<Given = unknown>(key: string, value: T, options?: Defined<SetOptions, Given>): Promise<WriteResult>;
   /**
    * Compare-and-swap: sets the key only if its current value is `expected`. Pass undefined to require that the key does
    * not exist. Values are compared in encoded form, so the order of an object's properties matters. The call sends both
    * values, so use `ifVersion` if they exceed 1 MB together.
    * @throws ConcordError CONFLICT if the key has a different value
    */
-  cas(key: string, expected: T | undefined, value: T, options?: Omit<WriteOptions, 'ifVersion'>): Promise<WriteResult>;
+  cas<Given = unknown>(
+    key: string,
+    expected: T | undefined,
+    value: T,
+    options?: Defined<Omit<WriteOptions, 'ifVersion'>, Given>,
+  ): Promise<WriteResult>;
   /**
    * Atomically replaces the value with the result of `change`, and returns that result. `change` receives undefined if
    * the key does not exist. It must be synchronous and free of side effects, because it runs again after a conflict
@@ -236,10 +241,10 @@ export interface Cache<T = unknown> {
    * One client's concurrent updates of a key run in call order, and can share one write and version. An exception,
    * timeout or abort fails only its own call.
    */
-  update<V extends T = T>(
+  update<V extends T = T, Given = unknown>(
     key: string,
     change: (value: V | undefined) => V,
-    options?: Omit<WriteOptions, 'ifVersion'>,
+    options?: Defined<Omit<WriteOptions, 'ifVersion'>, Given>,
   ): Promise<V>;
   /**
    * Atomically adds `by` (default: 1) to the key's integer value, and returns the new value. `by` is an integer, and
@@ -250,9 +255,13 @@ export interface Cache<T = unknown> {
    * ±1,048,576. A change of sign starts a new batch.
    * @throws ConcordError INVALID if the key's value is not an integer, or if the result would exceed ±(2^53 - 1)
    */
-  increment(key: string, by?: number, options?: IncrementOptions): Promise<number>;
+  increment<Given = unknown>(key: string, by?: number, options?: Defined<IncrementOptions, Given>): Promise<number>;
   /** Like `increment()`, but also returns the time until the key expires, without a further request. */
-  incrementWithTtl(key: string, by?: number, options?: IncrementOptions): Promise<Counter>;
+  incrementWithTtl<Given = unknown>(
+    key: string,
+    by?: number,
+    options?: Defined<IncrementOptions, Given>,
+  ): Promise<Counter>;
   /**
    * Returns the time until the key expires, in milliseconds: Infinity if the key has no expiry, and undefined if it does
    * not exist.
@@ -262,17 +271,21 @@ export interface Cache<T = unknown> {
    * Makes the key expire `expire_ms` milliseconds from now, or with Infinity, removes its expiry. The key keeps its
    * value, and gets a new version. Returns false if the key does not exist.
    */
-  expire(
+  expire<Given = unknown>(
     key: string,
     expire_ms: number,
-    options?: Omit<WriteOptions, 'ifVersion' | 'expire_ms' | 'evictable'>,
+    options?: Defined<Omit<WriteOptions, 'ifVersion' | 'expire_ms' | 'evictable'>, Given>,
   ): Promise<boolean>;
   /**
    * Sets an ephemeral key, which is deleted when this client's session ends. If the session expires while the process
    * lives, the client sets the key again in its next session, as soon as no other client has it.
    * @throws ConcordError KEY_LIMIT if the key's shard is at its limit of ephemeral keys (160,000 with 4 shards)
    */
-  register(key: string, value: T, options?: RegisterOptions): Promise<KeyRegistration<T>>;
+  register<Given = unknown>(
+    key: string,
+    value: T,
+    options?: Defined<RegisterOptions, Given>,
+  ): Promise<KeyRegistration<T>>;
   /** Watches one key: yields its current value if it exists, and then each change, deletion and expiry. */
   watch<V extends T = T>(key: string, options?: WatchOptions): KeyWatch<V>;
   /**
@@ -284,16 +297,25 @@ export interface Cache<T = unknown> {
    * Deletes the key. It also succeeds if the key does not exist.
    * @throws ConcordError CONFLICT if `ifVersion` does not match
    */
-  delete(key: string, options?: Omit<WriteOptions, 'expire_ms' | 'evictable'>): Promise<WriteResult>;
+  delete<Given = unknown>(
+    key: string,
+    options?: Defined<Omit<WriteOptions, 'expire_ms' | 'evictable'>, Given>,
+  ): Promise<WriteResult>;
   /**
    * Returns the values of the given keys, omitting keys that do not exist. Each key is read separately with its own
    * timeout, so the result is not a snapshot.
    */
   getMany<V extends T = T>(keys: Iterable<string>, options?: CallOptions): Promise<Map<string, V>>;
   /** Sets several keys, each separately and with its own timeout. If the call fails, some may have been written. */
-  setMany(entries: Iterable<readonly [key: string, value: T]>, options?: SetOptions): Promise<void>;
+  setMany<Given = unknown>(
+    entries: Iterable<readonly [key: string, value: T]>,
+    options?: Defined<SetOptions, Given>,
+  ): Promise<void>;
   /** Deletes several keys, each separately and with its own timeout. If the call fails, some may have been deleted. */
-  deleteMany(keys: Iterable<string>, options?: Omit<WriteOptions, 'expire_ms' | 'evictable'>): Promise<void>;
+  deleteMany<Given = unknown>(
+    keys: Iterable<string>,
+    options?: Defined<Omit<WriteOptions, 'expire_ms' | 'evictable'>, Given>,
+  ): Promise<void>;
   /** Lists all keys, as `keys('')` does. */
   keys(): AsyncIterable<string>;
   /**

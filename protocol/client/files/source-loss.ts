@@ -82,9 +82,9 @@ export function watchWebStream(stream: ReadableStream<unknown>): LossWatch {
   const cancel = controller?.['cancelAlgorithm'];
   if (controller === undefined || typeof cancel !== 'function') return NO_LOSS;
   let problem: string | undefined;
-  controller['cancelAlgorithm'] = (reason: unknown) => {
+  controller['cancelAlgorithm'] = function (this: unknown, ...args: unknown[]) {
     problem = CANCELLED;
-    return cancel(reason);
+    return Reflect.apply(cancel, this, args);
   };
   return { findProblem: () => problem, stop() {} };
 }

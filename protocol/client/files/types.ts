@@ -1,7 +1,7 @@
 /** The public types of file storage. */
 import type { Readable } from 'node:stream';
 import type { RecentFile } from '../../schema/node-state.js';
-import type { CallOptions } from '../session/types.js';
+import type { CallOptions, Defined } from '../session/types.js';
 
 /**
  * The content to upload: bytes, a stream or async iterable of bytes or strings (stored as UTF-8), or a local file.
@@ -154,7 +154,7 @@ export interface Files {
    * @throws ConcordError CONFLICT, BAD_PATH, TOO_BIG, INVALID if the source stream was already consumed, or LOCAL_FILE
    * if a local source file is unreadable or changes
    */
-  put(path: string, source: FileSource, options?: PutOptions): Promise<StoredFile>;
+  put<Given = unknown>(path: string, source: FileSource, options?: Defined<PutOptions, Given>): Promise<StoredFile>;
   /**
    * Appends to a file, and creates the file if it does not exist. Concurrent appends are applied one after another, and
    * are never interleaved. The call sends only the new bytes. If `put()` wrote more than 512 KiB, the first append
@@ -162,26 +162,36 @@ export interface Files {
    * @throws ConcordError BAD_PATH, TOO_BIG, INVALID if the source stream was already consumed, or LOCAL_FILE if a local
    * source file is unreadable or changes
    */
-  append(path: string, source: FileSource, options?: AppendOptions): Promise<StoredFile>;
-  /** Downloads a file as a stream. If the file or version does not exist, the stream fails with NO_SUCH_FILE. */
-  get(
+  append<Given = unknown>(
     path: string,
-    options?: TransferOptions & {
-      /** The version to read. Default: the latest version. */
-      readonly version?: number;
-      /** The offset of the first byte to read. Default: 0. */
-      readonly start?: number;
-      /** The offset of the last byte to read, as in `fs.createReadStream()`. Default: the end of the file. */
-      readonly end?: number;
-    },
+    source: FileSource,
+    options?: Defined<AppendOptions, Given>,
+  ): Promise<StoredFile>;
+  /** Downloads a file as a stream. If the file or version does not exist, the stream fails with NO_SUCH_FILE. */
+  get<Given = unknown>(
+    path: string,
+    options?: Defined<
+      TransferOptions & {
+        /** The version to read. Default: the latest version. */
+        readonly version?: number;
+        /** The offset of the first byte to read. Default: 0. */
+        readonly start?: number;
+        /** The offset of the last byte to read, as in `fs.createReadStream()`. Default: the end of the file. */
+        readonly end?: number;
+      },
+      Given
+    >,
   ): FileStream;
   /** Returns a file's size, hash, content type and metadata, or undefined if the file or version does not exist. */
-  stat(
+  stat<Given = unknown>(
     path: string,
-    options?: CallOptions & {
-      /** The version to describe. Default: the latest version. */
-      readonly version?: number;
-    },
+    options?: Defined<
+      CallOptions & {
+        /** The version to describe. Default: the latest version. */
+        readonly version?: number;
+      },
+      Given
+    >,
   ): Promise<FileInfo | undefined>;
   /** Lists all files, as `list('')` does. */
   list(): AsyncIterable<FileState>;
@@ -201,17 +211,20 @@ export interface Files {
    * @throws ConcordError NO_SUCH_FILE, CONFLICT if `ifVersion` does not match, or FORBIDDEN if a purge must delete
    * versions at a former path that the user cannot write
    */
-  remove(
+  remove<Given = unknown>(
     path: string,
-    options?: CallOptions & {
-      /** Removes the file only if it has this version. Default: no condition. */
-      readonly ifVersion?: number;
-      /**
-       * If true, also deletes all versions of the file, even if it is already removed, so that `revert()` cannot
-       * restore it. That includes the versions that `move()` has left at its former paths. Default: false.
-       */
-      readonly purge?: boolean;
-    },
+    options?: Defined<
+      CallOptions & {
+        /** Removes the file only if it has this version. Default: no condition. */
+        readonly ifVersion?: number;
+        /**
+         * If true, also deletes all versions of the file, even if it is already removed, so that `revert()` cannot
+         * restore it. That includes the versions that `move()` has left at its former paths. Default: false.
+         */
+        readonly purge?: boolean;
+      },
+      Given
+    >,
   ): Promise<number>;
   /**
    * Renames a file, replacing any file at the destination. Resolves with the new version number. Only the file's
@@ -219,21 +232,24 @@ export interface Files {
    * @throws ConcordError NO_SUCH_FILE, CONFLICT if `ifVersion` does not match, or INVALID if the file expires, the
    * destination has permanent versions (even those of a removed file), and `expire_ms` is not set
    */
-  move(
+  move<Given = unknown>(
     from: string,
     to: string,
-    options?: CallOptions & {
-      /**
-       * Moves the file only if the file at the destination has this version, or with 0, only if the destination does
-       * not exist. Default: no condition.
-       */
-      readonly ifVersion?: number;
-      /**
-       * The time until the destination and all its versions are deleted, in milliseconds above 0, or Infinity. Default: the
-       * destination takes over the expiry of the moved file.
-       */
-      readonly expire_ms?: number;
-    },
+    options?: Defined<
+      CallOptions & {
+        /**
+         * Moves the file only if the file at the destination has this version, or with 0, only if the destination does
+         * not exist. Default: no condition.
+         */
+        readonly ifVersion?: number;
+        /**
+         * The time until the destination and all its versions are deleted, in milliseconds above 0, or Infinity. Default: the
+         * destination takes over the expiry of the moved file.
+         */
+        readonly expire_ms?: number;
+      },
+      Given
+    >,
   ): Promise<number>;
   /** Returns the last 6 versions of a file, newest first, even if the file was removed in the last 24 hours. */
   versions(path: string, options?: CallOptions): Promise<readonly FileVersion[]>;
@@ -241,5 +257,5 @@ export interface Files {
    * Creates a new version with the content of an earlier version. This also restores a removed file.
    * @throws ConcordError NO_SUCH_FILE if that version is not retained, or NO_COPY if no node has its content
    */
-  revert(path: string, version: number, options?: CallOptions): Promise<FileState>;
+  revert<Given = unknown>(path: string, version: number, options?: Defined<CallOptions, Given>): Promise<FileState>;
 }

@@ -8,7 +8,7 @@ import { checkName } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { DONE, IteratorStatus } from '../session/iterator-status.js';
 import { Latch } from '../session/latch.js';
-import { withoutSignal } from '../session/option-names.js';
+import { withoutEvent } from '../session/option-names.js';
 import type { Subscription } from '../session/subscriptions.js';
 import type { ElectionLeader, LeaderIterator, ObserveLeaderOptions } from './election-types.js';
 import { decodeLeader } from './election-value.js';
@@ -66,7 +66,7 @@ export class LeaderObserver<Value> implements LeaderIterator<Value> {
   }
 
   close(...unused: unknown[]): void {
-    ELECTION_OPTIONS.closeObserver.checkSurplusArgument(...withoutSignal(unused));
+    ELECTION_OPTIONS.closeObserver.checkSurplusArgument(...withoutEvent(unused));
     this.#latest = undefined;
     this.#status.close(cancelledError('the leader iterator was closed before its subscription became active'));
     this.#end();

@@ -3,6 +3,7 @@ import { setMaxListeners } from 'node:events';
 import { ConcordError } from '../../errors.js';
 import { cancelledError } from '../session/abort.js';
 import { checkTimeout } from '../session/arguments.js';
+import { withoutEvent } from '../session/option-names.js';
 import type { Leadership } from './election-types.js';
 import { checkOnRead } from './hold-state.js';
 import type { LockHandle } from './lock-handle.js';
@@ -37,7 +38,8 @@ export class LockLeadership<Value> implements Leadership<Value> {
   }
 
   /** An arrow function, so that the application can destructure it together with `signal` and `fence`. */
-  readonly resign: Leadership['resign'] = async (options, ...surplus) => {
+  readonly resign: Leadership['resign'] = async (...args) => {
+    const [options, ...surplus] = withoutEvent(args);
     const { timeout_ms } = ELECTION_OPTIONS.resign.check(options, surplus) ?? {};
     const callOptions =
       timeout_ms === undefined || timeout_ms === null ? {} : { timeout_ms: checkTimeout(timeout_ms, 0) };

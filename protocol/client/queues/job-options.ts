@@ -27,7 +27,7 @@ export const JOB_OPTION_KEYS: KeysOf<SingleJobOptions> = {
   dedup: valueOrOmit('a deduplication id', 'to allow duplicates'),
   unique: valueOrOmit('a unique key', 'to allow duplicates'),
   jobKey: valueOrOmit('a job key', 'to allow duplicates'),
-  group: valueOrOmit('the name of a message group', 'for a job without an order'),
+  group: { ifUndefined: 'pass the name of a message group, or null for a job without an order' },
   partition: valueOrOmit('the name of a partition', 'for a job outside the limits of partitions'),
 };
 

@@ -1,5 +1,6 @@
 /** The public types of `defineQueue()`. */
 
+import type { Defined } from '../session/types.js';
 import type { AwaitResultOptions, JobReference } from './job-types.js';
 import type {
   FlowChild,
@@ -46,14 +47,16 @@ export interface TypedQueue<Jobs extends JobTypes<Jobs>>
     'enqueue' | 'produce' | 'produceMany' | 'schedule' | 'work' | 'awaitResult'
   > {
   /** Like `Queue.produce()`. The option `jobName` is required, and decides the type of `body`. */
-  produce<Name extends keyof Jobs & string>(
+  produce<Name extends keyof Jobs & string, Given = unknown>(
     body: Jobs[Name]['body'],
-    options: Omit<ProduceOptions, 'jobName' | 'every_ms'> & Pick<FollowUpMessage, 'dedup'> & Record<'jobName', Name>,
+    options: Defined<Omit<ProduceOptions, 'jobName' | 'every_ms'> & Pick<FollowUpMessage, 'dedup'>, Given> &
+      Record<'jobName', Name>,
   ): Promise<NamedProduceResult<Name>>;
   /** Like `Queue.produceMany()`. The option `jobName` is required, and decides the type of the bodies. */
-  produceMany<Name extends keyof Jobs & string>(
+  produceMany<Name extends keyof Jobs & string, Given = unknown>(
     bodies: Iterable<Jobs[Name]['body']>,
-    options: Omit<ProduceManyOptions<Jobs[Name]['body']>, 'jobName' | 'every_ms'> & Record<'jobName', Name>,
+    options: Defined<Omit<ProduceManyOptions<Jobs[Name]['body']>, 'jobName' | 'every_ms'>, Given> &
+      Record<'jobName', Name>,
   ): Promise<NamedProduceResult<Name>[]>;
   /** Like `Queue.schedule()`. The schedule's name is also the name of its jobs, and decides the type of `body`. */
   schedule<Name extends keyof Jobs & string>(
@@ -80,9 +83,9 @@ export interface QueueDefinition<Jobs extends JobTypes<Jobs>> {
   /** Returns the queue's handle in a connected cluster, as `cluster.queue()` does. */
   open(cluster: Record<'queue', (name: string) => Queue>): TypedQueue<Jobs>;
   /** Describes a job of this queue for `cluster.flow()`, a transaction or `ack({ produce })`. It adds nothing itself. */
-  job<Name extends keyof Jobs & string>(
+  job<Name extends keyof Jobs & string, Given = unknown>(
     name: Name,
     body: Jobs[Name]['body'],
-    options?: Omit<FlowChild & FollowUpMessage, 'queue' | 'body' | 'jobName'>,
+    options?: Defined<Omit<FlowChild & FollowUpMessage, 'queue' | 'body' | 'jobName'>, Given>,
   ): FlowChild & FollowUpMessage;
 }

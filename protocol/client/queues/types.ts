@@ -2,7 +2,7 @@
 import type { ConcordError } from '../../errors.js';
 import type { JobState } from '../../schema/services/queues/job-admin.js';
 import type { MessageState } from '../../schema/services/queues/queue-model.js';
-import type { CallOptions, LongRunningOptions } from '../session/types.js';
+import type { CallOptions, Defined, LongRunningOptions } from '../session/types.js';
 import type { ChildJob } from './flows/child-job.js';
 import type { AwaitResultOptions, JobAdmin, JobReference, ListingOptions } from './job-types.js';
 import type { RetryPolicy } from './retry-policy.js';
@@ -62,7 +62,7 @@ export interface JobOptions extends Partial<RetryPolicy> {
    * job is delivered when the previous one has completed or moved to the dead-letter queue. Cannot be combined with
    * `delay_ms` or `every_ms`. Default: none.
    */
-  readonly group?: string;
+  readonly group?: string | null;
   /**
    * The partition, such as a tenant, of up to 255 characters. Partitions take turns, and the queue's
    * `partition_concurrency` and `partition_rate` apply to each. Cannot be combined with `every_ms`. Default: none.
@@ -646,30 +646,36 @@ export interface QueueAdmin<Job = unknown, Result = unknown> extends JobAdmin<Jo
    * The call needs space only among the unfinished jobs.
    * @throws ConcordError QUEUE_FULL if it fills the queue; `details.count` is the number of messages that it has moved
    */
-  redrive(
-    options?: CallOptions & {
-      /** The maximum number of messages to move. Default: all. */
-      readonly n?: number;
-    },
+  redrive<Given = unknown>(
+    options?: Defined<
+      CallOptions & {
+        /** The maximum number of messages to move. Default: all. */
+        readonly n?: number;
+      },
+      Given
+    >,
   ): Promise<number>;
   /**
    * Removes messages in bulk and frees their deduplication ids. Resolves with the number of messages removed. It acts
    * like `cancel()` on the jobs that existed when it began. If a message group's next job becomes ready as a result,
    * that job stays.
    */
-  purge(
-    options?: CallOptions & {
-      /**
-       * Removes the jobs that `counts()` reports in this state: `ready`, `delayed`, `blocked`, `taken`, `dead` or
-       * `completed`. Default: all states except `taken` and `completed`.
-       */
-      readonly state?: JobState;
-      /**
-       * Removes only jobs of at least this age, in milliseconds: since they ended for completed and dead jobs, and since
-       * `created_at` for others. A job whose `created_at` is null stays. Default: 0 (any age).
-       */
-      readonly older_than_ms?: number;
-    },
+  purge<Given = unknown>(
+    options?: Defined<
+      CallOptions & {
+        /**
+         * Removes the jobs that `counts()` reports in this state: `ready`, `delayed`, `blocked`, `taken`, `dead` or
+         * `completed`. Default: all states except `taken` and `completed`.
+         */
+        readonly state?: JobState;
+        /**
+         * Removes only jobs of at least this age, in milliseconds: since they ended for completed and dead jobs, and since
+         * `created_at` for others. A job whose `created_at` is null stays. Default: 0 (any age).
+         */
+        readonly older_than_ms?: number;
+      },
+      Given
+    >,
   ): Promise<number>;
   /**
    * Deletes the queue: its schedules, its jobs in all states, its settings and its pauses. Aborts the handlers of the
@@ -686,9 +692,9 @@ export interface QueueAdmin<Job = unknown, Result = unknown> extends JobAdmin<Jo
    * Stops deliveries for all clients, until `resume()` or for `for_ms`. Messages in flight can still complete, and
    * producers can still add messages.
    */
-  pause(options?: PauseOptions): Promise<void>;
+  pause<Given = unknown>(options?: Defined<PauseOptions, Given>): Promise<void>;
   /** Ends every pause of the queue and its message groups, or only the pause of `group`. Rate limits still apply. */
-  resume(options?: MessageGroupOptions): Promise<void>;
+  resume<Given = unknown>(options?: Defined<MessageGroupOptions, Given>): Promise<void>;
   /** Returns for how long a timed pause or the rate limit stops the queue, or one message group, from delivering. */
   throttling(options?: MessageGroupOptions): Promise<Throttling>;
   /**
@@ -971,7 +977,7 @@ export interface Queue<Job = unknown, Result = unknown> extends QueueAdmin<Job, 
    * majority of replicas. Calls that are made in the same event loop iteration are sent as one batch.
    * @throws ConcordError QUEUE_FULL or TOO_BIG
    */
-  enqueue(value: Job, options?: CallOptions): Promise<number>;
+  enqueue<Given = unknown>(value: Job, options?: Defined<CallOptions, Given>): Promise<number>;
   /**
    * Removes and returns the next ready message, which needs no acknowledgement. Resolves with undefined if there is
    * none within `wait_ms`. Bodies from clients in other languages can contain `BigInt`, `Date` and `Map`. A body that
@@ -1015,16 +1021,19 @@ export interface Queue<Job = unknown, Result = unknown> extends QueueAdmin<Job, 
    * ignored duplicates succeed. A call that fails with QUEUE_FULL replaces nothing.
    * @throws ConcordError QUEUE_FULL or TOO_BIG
    */
-  produce(
+  produce<Given = unknown>(
     body: Job,
-    options?: ProduceOptions & {
-      /**
-       * A deduplication id, of up to 255 characters. Within the queue's `dedup_window_ms` (5 minutes unless changed),
-       * only the first message with this id is added. Prefer `unique`, which holds its key until the job ends. `dedup`
-       * holds its id for the fixed window, whether or not the job has ended. Default: none.
-       */
-      readonly dedup?: string;
-    },
+    options?: Defined<
+      ProduceOptions & {
+        /**
+         * A deduplication id, of up to 255 characters. Within the queue's `dedup_window_ms` (5 minutes unless changed),
+         * only the first message with this id is added. Prefer `unique`, which holds its key until the job ends. `dedup`
+         * holds its id for the fixed window, whether or not the job has ended. Default: none.
+         */
+        readonly dedup?: string;
+      },
+      Given
+    >,
   ): Promise<ProduceResult>;
   /**
    * Adds up to 1,000 messages atomically: all of them or none. Resolves with one result per body. The jobs are added in
@@ -1033,7 +1042,10 @@ export interface Queue<Job = unknown, Result = unknown> extends QueueAdmin<Job, 
    * encoded.
    * @throws ConcordError QUEUE_FULL or TOO_BIG
    */
-  produceMany(bodies: Iterable<Job>, options?: ProduceManyOptions<Job>): Promise<ProduceResult[]>;
+  produceMany<Given = unknown>(
+    bodies: Iterable<Job>,
+    options?: Defined<ProduceManyOptions<Job>, Given>,
+  ): Promise<ProduceResult[]>;
   /**
    * Returns the children of a job with their states and results, in the order in which `cluster.flow()` declared
    * them. The array is empty if the job has no children.
@@ -1094,11 +1106,14 @@ export interface Queue<Job = unknown, Result = unknown> extends QueueAdmin<Job, 
    * becomes a process warning.
    * @throws ConcordError INVALID if the queue retains no events; enable that with `settings({ keep_ms })`
    */
-  listen(listener: (event: JobEvent<Result>) => void, options?: ListenOptions): Promise<() => void>;
+  listen<Given = unknown>(
+    listener: (event: JobEvent<Result>) => void,
+    options?: Defined<ListenOptions, Given>,
+  ): Promise<() => void>;
   /** With `lifecycle: true`, the listener also receives lifecycle events, such as `added` and `taken`. */
-  listen(
+  listen<Given = unknown>(
     listener: (event: JobEvent<Result> | LifecycleEvent) => void,
-    options: ListenOptions & LifecycleOption,
+    options: Defined<ListenOptions & LifecycleOption, Given>,
   ): Promise<() => void>;
   /**
    * Subscribes to the events of all jobs in the queue, and returns them as an async iterator. If the consumer is slow,
@@ -1106,9 +1121,11 @@ export interface Queue<Job = unknown, Result = unknown> extends QueueAdmin<Job, 
    * @throws ConcordError INVALID from `ready` and the iteration if the queue retains no events; enable that with
    * `settings({ keep_ms })`
    */
-  events(options?: JobEventsOptions): JobEventIterator<Result>;
+  events<Given = unknown>(options?: Defined<JobEventsOptions, Given>): JobEventIterator<Result>;
   /** With `lifecycle: true`, the iterator also yields lifecycle events, such as `added` and `taken`. */
-  events(options: JobEventsOptions & LifecycleOption): JobEventIterator<Result, LifecycleEvent>;
+  events<Given = unknown>(
+    options: Defined<JobEventsOptions & LifecycleOption, Given>,
+  ): JobEventIterator<Result, LifecycleEvent>;
   /**
    * Sends a `custom` event with a value of up to 64 KiB, when encoded, to the listeners of the queue's lifecycle
    * events. Resolves with the event's number.

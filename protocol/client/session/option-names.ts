@@ -10,8 +10,9 @@ import type { CallOptions } from './types.js';
 /**
  * Lists every key of an options type, so that the compiler reports an option that the list lacks. If omitting an option
  * removes a safeguard or selects other data, its entry is the advice for a caller who sets it to undefined or null.
+ * An option that accepts null, because the library returns that for it, has the advice as `ifUndefined`.
  */
-export type KeysOf<T> = Readonly<Record<keyof T, true | string>>;
+export type KeysOf<T> = Readonly<Record<keyof T, true | string | { readonly ifUndefined: string }>>;
 
 /** Returns the entry in `KeysOf` of an option that must have a value if it is present. */
 export const valueOrOmit = (value: string, omittedFor: string): string =>
@@ -63,9 +64,14 @@ export function withSurplus<T>(options: T, surplus: readonly unknown[]): T {
   return value === undefined ? options : (new SurplusArgument(value) as T);
 }
 
-/** Returns the arguments of a `close()`. As the listener of a signal, it gets the signal's name and number. */
-export function withoutSignal<A extends readonly unknown[]>(args: A): A | [] {
-  return typeof args[0] === 'string' && /^SIG[A-Z\d]+$/.test(args[0]) ? [] : args;
+/** Returns the arguments of a `close()`, which can be the listener of any event, unless they are options or a callback. */
+export function withoutEvent<A extends readonly unknown[]>(args: A): A | [] {
+  const [first] = args;
+  return typeof first === 'function' || (isRecord(first) && !isEmitter(first)) ? args : [];
+}
+
+export function isEmitter(value: unknown): boolean {
+  return typeof Object(value).emit === 'function';
 }
 
 export class OptionNames {
@@ -137,7 +143,9 @@ export class OptionNames {
     // This includes inherited keys, because an inherited option takes effect.
     for (const key in input) {
       const hasValue = !isAbsent(input[key]);
-      if (this.#keys.has(key) && (hasValue || this.#declared[key] === true)) continue;
+      const declared = this.#keys.has(key) && this.#declared[key];
+      if (declared && (hasValue || declared === true || (input[key] === null && typeof declared === 'object')))
+        continue;
       if (acceptsLibraryObject && isKeyOfResult(input, key)) continue;
       if (hasValue) this.#rejectKey(key, advice);
       else this.#rejectIfValueRequired(key, input[key], advice);
@@ -148,7 +156,8 @@ export class OptionNames {
   /** Another name for a condition counts too, or `ifMatch: entry?.version` would fail only if the entry exists. */
   #rejectIfValueRequired(key: string, value: unknown, advice: string): void {
     const option = this.#keys.has(key) ? key : this.#findIntendedOption(key);
-    const nextStep = option === undefined ? undefined : this.#declared[option];
+    const declared = option === undefined ? undefined : this.#declared[option];
+    const nextStep = typeof declared === 'object' ? declared.ifUndefined : declared;
     if (typeof nextStep !== 'string') return;
     if (option !== key) this.#rejectKey(key, advice);
     throwInvalid(`\`${key}\` of ${this.#callName} must not be ${value}: ${nextStep}`);

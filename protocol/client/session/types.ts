@@ -241,3 +241,38 @@ export type NodeEvent =
       /** The fields of the node's state that have changed, or all fields if `whole` is true. */
       readonly state: NodeStateDelta;
     };
+
+/** The options that fail with INVALID if they are `undefined`, in the calls whose options have the type `Defined`. */
+export type OptionWithValue =
+  | 'ifVersion'
+  | 'fence'
+  | 'check'
+  | 'cluster'
+  | 'version'
+  | 'job'
+  | 'match'
+  | 'dedup'
+  | 'unique'
+  | 'jobKey'
+  | 'group'
+  | 'partition'
+  | 'state'
+  | 'older_than_ms'
+  | 'n';
+
+/**
+ * The type `Options`, in which an `OptionWithValue` can be left out, but cannot be `undefined`. The compiler infers
+ * `Given` from the argument, so the check needs no `exactOptionalPropertyTypes`.
+ */
+export type Defined<Options, Given> = [Given] extends [never]
+  ? Given & Options
+  : Options & Record<UndefinedIn<Given, OptionWithValue & keyof Options>, NonNullable<unknown>>;
+
+/** The `Names` whose property is present in `Given`, and can be `undefined`. */
+export type UndefinedIn<Given, Names extends string> = {
+  [Name in Names]: Given extends Record<Name, NonNullable<unknown> | null>
+    ? never
+    : Given extends Record<Name, unknown>
+      ? Name
+      : never;
+}[Names];

@@ -1,5 +1,6 @@
 /** The public types of transactions. */
 import type { FollowUpMessage, Message, ProduceResult } from '../queues/types.js';
+import type { Defined } from '../session/types.js';
 
 /** A condition of a transaction: the key has this version, or this value. */
 export type KeyCheck =
@@ -70,9 +71,13 @@ export interface Transaction {
   /** Deletes the key when the transaction commits. */
   delete(key: string): void;
   /** Adds a job when the transaction commits, with the options of `produce()`. */
-  produce(queue: string, body: unknown, options?: Omit<FollowUpMessage, 'queue' | 'body'>): void;
+  produce<Given = unknown>(
+    queue: string,
+    body: unknown,
+    options?: Defined<Omit<FollowUpMessage, 'queue' | 'body'>, Given>,
+  ): void;
   /** Adds a job that the `job()` of a queue definition has described. */
-  produce(job: FollowUpMessage): void;
+  produce<Given = unknown>(job: Defined<FollowUpMessage, Given>): void;
   /** Acknowledges a message from `consume()`, or the `task` of a handler, when the transaction commits. */
   ack(message: Message, options?: Pick<MessageAck, 'result'>): void;
 }

@@ -24,7 +24,14 @@ export async function expectUnknownArgumentsRejected(
   const withOption = hasOptions
     ? [...valid.slice(0, -1), { ...(values[last] as object), unheardOf: 1 }]
     : [...valid, { unheardOf: 1 }];
-  for (const args of [withOption, [...valid, 'unheardOf'], [...valid, undefined, 'unheardOf']]) {
+  // These methods can be event listeners, which get any arguments.
+  const withSurplus = /\.(close|resign)$/.test(name)
+    ? []
+    : [
+        [...valid, 'unheardOf'],
+        [...valid, undefined, 'unheardOf'],
+      ];
+  for (const args of [withOption, ...withSurplus]) {
     const method: () => Promise<unknown> & AsyncIterable<unknown> = Reflect.get(target, name.replace(/.*\./, ''));
     const call = () => method.apply(target, args as []);
     const outcome: Promise<unknown> = ITERATOR_TYPE.test(returns)

@@ -41,7 +41,7 @@ export class MemoryFiles {
         expires_at: Number.isFinite(expire_ms) ? (expire_ms as number) : null,
       });
     },
-    get: (path, { version, start = 0, end = Number.POSITIVE_INFINITY } = {}) => {
+    get: (path, { version, start = 0, end = Number.POSITIVE_INFINITY }: Parameters<Files['get']>[1] = {}) => {
       const file = this.#record('get', path).then(() => {
         const found = this.stored.get(path);
         if (found === undefined || found.version !== (version ?? found.version)) throw noSuchFileError(path, 0);
@@ -57,7 +57,7 @@ export class MemoryFiles {
     versions: async () => [],
     list: (prefix: string = '', { removed = false }: Parameters<Files['list']>[1] = {}) =>
       Readable.from([...(removed ? this.removed : this.stored).values()].filter(({ path }) => path.startsWith(prefix))),
-    remove: async (path, { purge = false } = {}) => {
+    remove: async (path, { purge = false }: Parameters<Files['remove']>[1] = {}) => {
       await this.#record('remove', path);
       const file = this.stored.get(path) ?? (purge ? this.removed.get(path) : undefined);
       if (file === undefined) throw noSuchFileError(path, 0);

@@ -1,9 +1,10 @@
 /** Builds the value that `queue.work()` returns: a native promise with additional members that control the worker. */
 import { tryAsync } from '../../session/arguments.js';
-import { noOptions, withoutSignal, withSurplus } from '../../session/option-names.js';
+import { isEmitter, noOptions, withoutEvent, withSurplus } from '../../session/option-names.js';
 import { OptionalPromise } from '../../session/optional-promise.js';
 import type { WorkerHandle, WorkProgress } from '../types.js';
 
+const EXIT_CODE_MAX = 255;
 export interface ControlledWorker extends Omit<WorkerHandle, keyof Promise<unknown> | typeof Symbol.asyncDispose> {
   /** Runs the worker until it has shut down. */
   run(): Promise<WorkProgress>;
@@ -58,7 +59,10 @@ export function startWorker(create: () => ControlledWorker): WorkerHandle {
       worker.resume();
     },
     close(...args) {
-      const [options, ...surplus] = withoutSignal(args);
+      // A direct call with BullMQ's `force`, or with a duration that is no exit code, expects another drain time.
+      const isDrainTime =
+        (Object.is(args[0], true) || (typeof args[0] === 'number' && args[0] > EXIT_CODE_MAX)) && !isEmitter(this);
+      const [options, ...surplus] = isDrainTime ? args : withoutEvent(args);
       return worker.close(withSurplus(options, surplus));
     },
     async [Symbol.asyncDispose]() {

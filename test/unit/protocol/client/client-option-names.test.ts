@@ -1,4 +1,5 @@
 /** Tests that an unknown option never silently changes the meaning of a call. */
+import { EventEmitter } from 'node:events';
 import { expect } from 'chai';
 import { afterEach, beforeEach, describe, it } from 'mocha';
 import { type Cluster, type ConcordError, connect } from '../../../../protocol/client/index.js';
@@ -246,7 +247,7 @@ describe('unknown options in client calls', () => {
     ];
     for (const [call, keys] of cases)
       for (const key of keys)
-        for (const value of [undefined, null]) {
+        for (const value of keys === jobOptions && key === 'group' ? [undefined] : [undefined, null]) {
           const error = await env.failure<ConcordError>(call(untyped({ [key]: value })));
           expect([error.code, error.message.includes(key)], `${key} of ${call}`).to.deep.equal(['INVALID', true]);
         }
@@ -306,10 +307,32 @@ describe('unknown options in client calls', () => {
     expect(await env.result(Promise.all([1, 2].map(untyped(cluster.queue().enqueue))))).to.deep.equal([1, 2]);
   });
 
-  it('accepts only the name and number of a signal as arguments of close()', async () => {
-    const close = (...args: unknown[]) => Reflect.apply(cluster.close, cluster, args) as Promise<void>;
-    expect((await env.failure<ConcordError>(close('force'))).code).to.equal('INVALID');
-    await env.result(close('SIGTERM', 15));
+  it('accepts null as the group of a new job', async () => {
+    expect(await env.result(jobs().produce(1, { group: null }))).to.deep.equal({ id: 1, duplicate: false });
+  });
+
+  it('accepts the arguments of any event in close(), but no unknown option or callback', async () => {
+    const worker = jobs().work(() => {}, { signals: false });
+    const emitter = new EventEmitter();
+    const events = [
+      ['SIGTERM', 15],
+      [0],
+      [null, 'SIGKILL'],
+      [new Event('abort')],
+      [new Error('x'), 'origin'],
+      [emitter],
+    ];
+    for (const [target, refused] of [
+      [worker, [true, 5000]],
+      [cluster, []],
+    ] as const) {
+      const close = (args: unknown[], self: object = target) =>
+        Reflect.apply(target.close, self, args) as Promise<void>;
+      for (const argument of [{ force: true }, () => {}, ...refused])
+        expect((await env.failure<ConcordError>(close([argument]))).code).to.equal('INVALID');
+      for (const args of events) await env.result(close(args));
+      await env.result(close([true], target === worker ? emitter : target));
+    }
   });
 
   it('rejects a BullMQ-style call with a job name instead of dropping the job data', async () => {

@@ -103,6 +103,7 @@ describe('encoding of user values', () => {
       'new (class {})()',
       'new (class { name; check() {} })()',
       '({ run() {} })',
+      'new (class Ping extends (class { run = () => {}; }) { describe() { return this.constructor.name + " #1"; } })()',
     ];
     expect(sources.map((source) => roundTrip(runInNewContext(source)))).to.deep.equal(sources.map(() => ({})));
   });
@@ -142,6 +143,10 @@ describe('encoding of user values', () => {
     'an instance of Money': 'new (class Money { #cents = 1; add = () => {}; get cents() { return this.#cents; } })()',
     'an instance of Note': 'new (class Note { #text = 1; tag; get text() { return this.#text; } })()',
     'an instance of Secret': 'new (class Secret { #text = 1; })()',
+    'an instance of Compiled':
+      'const all = new WeakMap(); new (class Compiled { constructor() { all.set(this, 1); } run() {} })()',
+    'an instance of Heir': 'new (class Heir extends (class { #text = 1; }) { run() {} })()',
+    'a JSON.rawJSON() value': 'JSON.rawJSON("12345678901234567890")',
     'a stream': 'new (class { path = "a"; async *[Symbol.asyncIterator]() {} })()',
     'an instance of Object': 'Object.create({ cents: 1 })',
     'an object': 'Object.defineProperty({ [Symbol()]: 1 }, "cents", { value: 1 })',

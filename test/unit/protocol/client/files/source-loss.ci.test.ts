@@ -197,6 +197,18 @@ describe('real sources of an upload', function () {
     expect(await upload(child.stdout as Readable, 'while the upload reads', finish)).to.equal(FAILED);
   });
 
+  it('cancels the source of a TransformStream if the upload fails', async () => {
+    const { promise: cancelled, resolve: cancel } = Promise.withResolvers<unknown>();
+    const source = new ReadableStream<Uint8Array>({
+      pull: (controller) => controller.enqueue(Buffer.alloc(1)),
+      cancel,
+    });
+    const { pieces, close } = await openSource(source.pipeThrough(new TransformStream()));
+    await pieces[Symbol.asyncIterator]().next();
+    close();
+    expect(await cancelled).to.equal(undefined);
+  });
+
   for (const options of [{}, { type: 'bytes' }])
     describe(`the web stream of a FileHandle with ${JSON.stringify(options)}`, () => {
       const SIZE = 1_000_000;
