@@ -75,7 +75,7 @@ describe("the next runs of a schedule, compared with Debian's cron over a year",
   );
   for (const [shift, zones] of Object.entries(ZONES))
     for (const zone of zones)
-      it(`are the same in ${zone}, whose clocks shift ${shift}`, () => {
+      it(`are the same in ${zone}, whose clocks shift ${shift}`, async () => {
         const clock = readLocalClock(zone);
         const changes = clock.flatMap((local, i) => (i > 0 && local !== (clock[i - 1] as number) + 1 ? [i] : []));
         expect(changes).to.have.length(2);
@@ -93,6 +93,6 @@ describe("the next runs of a schedule, compared with Debian's cron over a year",
             cron,
           ).to.deep.equal(expected);
         };
-        fc.assert(fc.property(schedules, isSame), { numRuns: 12 });
+        await fc.assert(fc.property(schedules, isSame), { numRuns: 12 });
       });
 });
