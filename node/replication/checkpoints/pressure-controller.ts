@@ -233,7 +233,9 @@ export class PressureController {
     const { commit } = replica.raft;
     const matchIndexes = replica.raft.matchIndexes();
     // A lagging follower's report omits the entries that it lacks, so it would let the others be overrun.
-    const peers = this.#host.connectedPeers().filter((id) => (matchIndexes[id] ?? commit) >= commit);
+    const connected = this.#host.connectedPeers();
+    const caughtUp = connected.filter((id) => (matchIndexes[id] ?? commit) >= commit);
+    const peers = replica.raft.isQuorum((id) => id === self || caughtUp.includes(id)) ? caughtUp : connected;
     const hasQuorumAt = (level: number) =>
       replica.raft.isQuorum(
         (id) => id === self || (peers.includes(id) && this.#host.gossip().pressureOf(id).level <= level),

@@ -82,7 +82,7 @@ export class BufferedKeyWatch<T> implements KeyWatch<T>, ShardWatchOwner {
   ) {
     this.#quota = quota;
     this.#connection = connection;
-    this.#status = new IteratorStatus(connection.longRunningCalls);
+    this.#status = new IteratorStatus(connection);
     this.#openWatches = openWatches.add(this);
     try {
       const options = CACHE_OPTIONS.watch.check(rawOptions);

@@ -120,14 +120,15 @@ export class Candidate<Value> {
       isRefusal(this.stopSignal.reason) ? void Promise.resolve().then(requestStop) : requestStop(),
     );
     let hasFailed = false;
+    const guard = { hasEnded: false, isObserved: () => true };
     lock.isGuarding = true;
     try {
-      if (!this.stopSignal.aborted && !leadership.signal.aborted)
-        await runInGuard({ isObserved: () => true }, () => lead(leadership));
+      if (!this.stopSignal.aborted && !leadership.signal.aborted) await runInGuard(guard, () => lead(leadership));
     } catch (error) {
       hasFailed = !(leadership.signal.aborted && isStopError(error));
       if (hasFailed) report(error);
     }
+    guard.hasEnded = true;
     removeAbortListener();
     const released = this.#host.endGuard(lock);
     if (released !== undefined) await released;

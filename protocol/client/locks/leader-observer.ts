@@ -31,7 +31,7 @@ export class LeaderObserver<Value> implements LeaderIterator<Value> {
   /** Subscribes immediately. Invalid arguments fail `ready` and the iteration, as any other error does. */
   constructor(connection: ClusterConnection, name: string, options: ObserveLeaderOptions | undefined) {
     this.#connection = connection;
-    this.#status = new IteratorStatus(connection.longRunningCalls);
+    this.#status = new IteratorStatus(connection);
     try {
       const { signal, onError } = ELECTION_OPTIONS.observe.check(options) ?? {};
       const resolved = connection.checkCall(signal === undefined ? {} : { signal });

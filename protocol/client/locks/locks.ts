@@ -80,6 +80,7 @@ export class LockService implements ClientService {
     for (const lock of locks) lock.isGuarding = true;
     if (locks.length > 1) first.holdState.abortWith(locks.slice(1).map(({ holdState }) => holdState));
     const guard = {
+      hasEnded: false,
       isObserved: () => locks.some(({ holdState }) => holdState.isObserved),
       abandon: () => this.#abandon(locks),
     };
@@ -186,6 +187,7 @@ export class LockService implements ClientService {
     options: LockRequestOptions | undefined,
     cause?: unknown,
   ): Promise<void> {
+    guard.hasEnded = true;
     this.#sessionHolds.checkLease();
     // The function can also have used the signal of an enclosing one.
     if (

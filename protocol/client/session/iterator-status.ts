@@ -1,6 +1,8 @@
 /** The readiness and the end of an iterator over a subscription. It reports a failure that no caller receives. */
 import { ConcordError } from '../../errors.js';
 import { CallbackTimer } from '../../platform/timer-heap.js';
+import type { ClusterConnection } from './connection.js';
+import { isInHandler } from './guard-scope.js';
 import { Latch } from './latch.js';
 import type { LongRunningCall, LongRunningCallSpec, LongRunningCalls } from './long-running-calls.js';
 
@@ -10,7 +12,9 @@ const UNREAD_FAILURE_MS = 1000;
 export const DONE = Object.freeze({ done: true, value: undefined });
 
 export class IteratorStatus {
+  readonly #connection: ClusterConnection;
   readonly #calls: LongRunningCalls;
+  readonly #isOfHandler = isInHandler();
   readonly #ready = new Latch();
   #call: LongRunningCall | undefined;
   #isReady = false;
@@ -19,8 +23,9 @@ export class IteratorStatus {
   /** The error to throw after the buffered items. */
   #failure: { readonly error: unknown } | undefined;
 
-  constructor(calls: LongRunningCalls) {
-    this.#calls = calls;
+  constructor(connection: ClusterConnection) {
+    this.#connection = connection;
+    this.#calls = connection.longRunningCalls;
   }
 
   /** Registers the iterator as a long-running call until it ends. @throws ConcordError INVALID */
@@ -56,6 +61,8 @@ export class IteratorStatus {
   }
 
   fail(error: unknown): void {
+    // A handler whose loop ends early has not done its work.
+    if (this.#isOfHandler) this.#connection.noteError(error);
     this.close(error);
     // Like a worker, the iteration ends normally when the application closes the client.
     if (this.#call !== undefined && error instanceof ConcordError && error.code === 'CLOSED') return;

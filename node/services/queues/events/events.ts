@@ -1,6 +1,7 @@
 /** Records job events for clients that query or listen to them. Only queues with a `keep_ms` have events. */
 
 import { u53 } from '../../../../protocol/encoding/fields.js';
+import { toOwned } from '../../../../protocol/encoding/owned-bytes.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import { encodeIdBitmap, hasIdBitmap } from '../../../../protocol/schema/job-ids.js';
 import type { FieldsOf } from '../../../../protocol/schema/operations.js';
@@ -303,7 +304,11 @@ export class JobEvents implements JobFeature {
     at: Instant,
   ): void {
     const isLarge = body !== null && body.length > INLINE_BODY_BYTES_MAX;
-    const job = { ...fields, body: isLarge ? null : body, bodyNumber: isLarge ? this.#largeBodies.add(body) : 0 };
+    const job = {
+      ...fields,
+      body: isLarge ? null : toOwned(body),
+      bodyNumber: isLarge ? this.#largeBodies.add(body) : 0,
+    };
     this.#append(queue, id, COMPLETED_KIND, jobResult, at, { job });
   }
 

@@ -35,7 +35,7 @@ export class BufferedJobEvents implements JobEventIterator {
     target: () => RequestDestination,
     rawOptions: JobEventsOptions | undefined,
   ) {
-    this.#status = new IteratorStatus(connection.longRunningCalls);
+    this.#status = new IteratorStatus(connection);
     try {
       const options = QUEUE_OPTION_NAMES.events.check(rawOptions);
       const { signal } = connection.checkCall(pickSignal(options));

@@ -15,7 +15,7 @@ import {
   throwInvalid,
 } from '../../session/arguments.js';
 import { callListener, emitErrorWarning } from '../../session/callbacks.js';
-import { runOutsideGuards } from '../../session/guard-scope.js';
+import { runInHandlerScope } from '../../session/guard-scope.js';
 import { Latch } from '../../session/latch.js';
 import { isPermanent, type LongRunningCall } from '../../session/long-running-calls.js';
 import { Retrier } from '../../session/retrier.js';
@@ -467,7 +467,7 @@ export class QueueWorker<Job> implements ControlledWorker {
   }
 
   /** Bound as a whole, so that the job's span is entered within the context of `work()`. */
-  readonly #callHandler = runOutsideGuards(() =>
+  readonly #callHandler = runInHandlerScope(() =>
     bindContext((task: WorkerTask<Job>): unknown => {
       const { connection } = this.#context;
       const { telemetry } = connection.settings;

@@ -126,6 +126,20 @@ describe('a handler that outlasts a shutdown', () => {
     expect([await finish(), code]).to.deep.equal([['charge 0', 'ship 0'], 'CLOSED']);
   });
 
+  const iterators: Record<string, () => AsyncIterator<unknown>> = {
+    watch: () => holder.cache().watch(name),
+    'iterator over events': () => holder.queue(name).events(),
+  };
+  for (const [kind, open] of Object.entries(iterators))
+    it(`requeues the job if close() ends the handler's own ${kind}`, async () => {
+      const { finish } = await startCharge(async () => {
+        for (const iterator = open(); !(await iterator.next()).done;);
+      });
+      await finish();
+      await cluster.result(holder.close());
+      expect(await finish()).to.deep.equal(['charge 0', 'ship 0']);
+    });
+
   const background: Record<string, () => unknown> = {
     'a standby candidate': () => void holder.election(name).run(1, () => {}),
     'a watch': () => holder.cache().watch(name).ready,

@@ -1,4 +1,5 @@
 /** Tests the jobs and locks of a session that survives an outage of the whole cluster. */
+import { AsyncLocalStorage } from 'node:async_hooks';
 import { once } from 'node:events';
 import { expect } from 'chai';
 import { Latch } from '../../../../protocol/client/session/latch.js';
@@ -109,6 +110,17 @@ describe('an outage that the session survives', () => {
     });
     await cluster.result(started.promise);
     expect(await runUnderLock(() => {})).to.equal('ok');
+  });
+
+  it('lets withLock() succeed if an earlier function, which has ended, had scheduled it', async () => {
+    let startLater = (): ReturnType<typeof startUnderLock> => expect.fail();
+    await cluster.result(
+      client.withLock(name, ({ signal }) => {
+        signal.throwIfAborted();
+        startLater = AsyncLocalStorage.bind(() => startUnderLock(() => {}));
+      }),
+    );
+    expect(await startLater()()).to.equal('ok');
   });
 
   const enclosures: Record<string, (inner: (signal: () => unknown) => Promise<void>) => unknown> = {
