@@ -56,6 +56,8 @@ export interface SessionWatcher {
 
 /** A client's current session. After a session ends, the same object represents the next one. */
 export class Session {
+  /** How often a lease has run out, as it does in an outage. */
+  suspensionCount = 0;
   readonly queries: Queries;
   readonly followsRedirects: boolean;
   readonly keepaliveBridge: KeepaliveBridge;
@@ -319,6 +321,7 @@ export class Session {
   }
 
   #suspend(): void {
+    this.suspensionCount++;
     this.#state = 'suspended';
     this.#expiryCheckState = 'none';
     this.#leaseTimer?.cancel();

@@ -1,7 +1,7 @@
 /** A message that a worker is processing. The worker keeps it while the handler runs, up to the job timeout. */
 
 import { encodeValue } from '../../../encoding/user-value.js';
-import { ConcordError } from '../../../errors.js';
+import { ConcordError, isUnavailable } from '../../../errors.js';
 import { CallbackTimer } from '../../../platform/timer-heap.js';
 import { checkJobValueSize, encodeResultError } from '../../../schema/job-results.js';
 import type { ArgumentOf } from '../../../schema/operations.js';
@@ -54,7 +54,8 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
   /** True once `limit_ms` has ended the attempt. */
   hasTimedOut = false;
   /** True once the signal was aborted because the cluster has not confirmed the delivery, as in an outage. */
-  isUnconfirmed = false;
+  #isUnconfirmed = false;
+  readonly #earlierSuspensionCount: number;
   /** Set once the handler has outlasted its worker or its client. */
   endKeeping: EndOfCode | undefined;
   readonly #context: QueueContext;
@@ -83,6 +84,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
   constructor(context: QueueContext, acks: AckBatcher, message: DeliveryFields, limit_ms: number) {
     super(context, message);
     this.#context = context;
+    this.#earlierSuspensionCount = context.connection.session.suspensionCount;
     this.#acks = acks;
     this.#jobTimeout_ms = limit_ms;
   }
@@ -382,6 +384,19 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
     this.#setTimer(0);
   }
 
+  /** True if an outage during this attempt has aborted the handler, or has caused its `error`. */
+  isInterruptedByOutage(error: unknown): boolean {
+    const { session, links } = this.#context.connection;
+    session.hasValidLease();
+    const isFromOutage = (reason: unknown) =>
+      isUnavailable(reason) || (reason instanceof ConcordError && reason.code === 'LOCK_LOST');
+    // The outage of another shard alone does not count, because the job would be redelivered without a backoff.
+    const hasSeenOutage =
+      session.suspensionCount > this.#earlierSuspensionCount ||
+      links.sendBlockerFor(this.#context.target.group) !== undefined;
+    return this.#isUnconfirmed || (hasSeenOutage && [error, Object(error).cause].some(isFromOutage));
+  }
+
   stopExtending(): void {
     this.#reservedUntil_ms = Number.NEGATIVE_INFINITY;
     this.#context.connection.timers.clear(this.#timer);
@@ -428,7 +443,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
       // The job can still be this worker's, so the extensions and `limit_ms` continue after the abort.
       this.#setTimer(isReserved && isSessionExpired ? 0 : Math.min(EXTEND_RETRY_MS, this.#jobDeadline_ms - failed_ms));
       if (isReserved || failed_ms >= this.#jobDeadline_ms) return;
-      this.isUnconfirmed = true;
+      this.#isUnconfirmed = true;
       this.#abortSignal(this.#staleReceiptError(error));
     }
   }

@@ -550,7 +550,7 @@ export class QueueWorker<Job> implements ControlledWorker {
     // A job that a shutdown has interrupted is requeued without a failure.
     if (task.endKeeping !== undefined && !task.hasTimedOut && task.finalState !== 'lost') return;
     // So is one that an outage has interrupted, unless the cluster responds that it has redelivered the job.
-    if (task.isUnconfirmed && !task.hasTimedOut && task.isUndecided) {
+    if (task.isInterruptedByOutage(error) && !task.hasTimedOut && task.isUndecided) {
       await this.#release(task);
       if (task.finalState !== 'lost') return;
     }

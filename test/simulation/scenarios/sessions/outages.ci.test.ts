@@ -34,18 +34,22 @@ describe('an outage that the session survives', () => {
     expect(client.session.id).to.equal(session);
   }
 
-  /** Runs a job with one attempt, whose first delivery throws when its signal is aborted. Returns how the job ends. */
-  async function runJob(options: WorkOptions = {}) {
+  /** Runs a job with one attempt, whose first delivery awaits `first` and obeys its signal. Returns how the job ends. */
+  async function runJob(
+    options: WorkOptions = {},
+    first = (signal: AbortSignal): Promise<unknown> => once(signal, 'abort'),
+  ) {
     const [queue, started] = [client.queue(name), new Latch()];
     await cluster.result(queue.settings({ max_deliver: 1, keep_completed: 1 }));
     const { id } = await cluster.result(queue.produce(1));
     const handler = async (_: unknown, { signal, deliveries }: Task<unknown>) => {
       started.resolve();
-      if (deliveries === 1) await once(signal, 'abort');
+      if (deliveries === 1) await first(signal);
       signal.throwIfAborted();
     };
     void queue.work(handler, { signals: false, onFailure() {}, ...options }).catch(() => {});
     await cluster.result(started.promise);
+    await cluster.advance(100);
     await stopClusterFor(45_000);
     await cluster.advance(5000);
     return await cluster.result(queue.get(id));
@@ -53,6 +57,23 @@ describe('an outage that the session survives', () => {
 
   it('requeues the job of an aborted handler without a failure', async () => {
     expect(await runJob()).to.include({ state: 'completed', deliveries: 2, failures: 0 });
+  });
+
+  const wait = (ms: number) => new Promise<void>((resolve) => cluster.testProcess.after(ms, resolve));
+  const write = () => wait(1000).then(() => client.cache().set(name, 1));
+  const interruptions: Record<string, () => Promise<unknown>> = {
+    'a call has timed out': write,
+    'an error has such a call as its cause': () => write().catch((cause) => Promise.reject(new Error('no', { cause }))),
+    'a lock counts as lost': () => client.withLock(name, ({ signal }) => once(signal, 'abort')),
+  };
+  for (const [condition, first] of Object.entries(interruptions))
+    it(`requeues a job without a failure if its handler throws because ${condition}`, async () => {
+      expect(await runJob({}, first)).to.include({ state: 'completed', deliveries: 2, failures: 0 });
+    });
+
+  it('fails a job whose handler throws an error of its own during it', async () => {
+    const first = () => wait(20_000).then(() => Promise.reject(new Error('declined')));
+    expect(await runJob({}, first)).to.include({ state: 'dead', failures: 1 });
   });
 
   it('fails a job whose limit_ms ends during it', async () => {
