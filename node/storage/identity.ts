@@ -128,7 +128,7 @@ function writeNewFile(files: FileSystem, path: string, bytes: Buffer, done: Call
   });
 }
 
-function decodeIdentity(bytes: Buffer, path: string): Identity | StorageError {
+export function decodeIdentity(bytes: Buffer, path: string): Identity | StorageError {
   const corrupt = (problem: string) => new StorageError('ROT', path, 0, problem, CORRUPT_IDENTITY_ADVICE);
   if (bytes.length > IDENTITY_BYTES_MAX) return corrupt('the identity file is too large');
   let value: RawIdentity;

@@ -19,8 +19,9 @@ import { END_RECORD_BYTES, HEADER_READ_BYTES, readClusterName } from '../../../p
 import { ConcordError } from '../../../protocol/errors.js';
 import { shellQuotePath } from '../../../protocol/util/shell-quote.js';
 import { realFileSystem } from '../../environment/real-file-system.js';
+import { hasMembersDigest } from '../../network/bootstrap.js';
 import { StorageError } from '../../storage/errors.js';
-import { type Identity, identityPath, readIdentity } from '../../storage/identity.js';
+import { decodeIdentity, type Identity, identityPath, readIdentity } from '../../storage/identity.js';
 import { FINGERPRINT_FILE, ORIGIN_FILE } from '../../storage/node-files.js';
 import type { NodeConfig, ResolvedConfig } from '../config/config.js';
 import { MissingDataError } from '../config/exit-codes.js';
@@ -32,13 +33,22 @@ export const SETUP_HEADER = '# Written by `concord-node setup`.';
 
 type NodeIdAndDirectory = Pick<NodeConfig, 'id' | 'data'>;
 
-export function wouldBootstrap({ id, data, peers, from }: NodeConfig): boolean {
-  return (peers.has(id) || from !== '') && !existsSync(identityPath(data));
+export function wouldBootstrap(config: NodeConfig): boolean {
+  return (config.peers.has(config.id) || config.from !== '') && !hasIdentity(config);
+}
+
+/** A refused join leaves an identity without a cluster, with which a node that has no other peers would bootstrap. */
+function hasIdentity({ data, peers, from }: NodeConfig): boolean {
+  const path = identityPath(data);
+  if (peers.size !== 1 || from !== '') return existsSync(path);
+  // The start itself reports a file that cannot be read.
+  const identity = decodeIdentity(Buffer.from(readIfPossible(path)), path);
+  return identity instanceof StorageError ? existsSync(path) : hasMembersDigest(identity);
 }
 
 /** @throws ConcordError BAD_CONFIG if the node would bootstrap a cluster that was bootstrapped before */
 export function checkBootstrap({ config, origins }: Pick<ResolvedConfig, 'config' | 'origins'>): void {
-  if (existsSync(identityPath(config.data))) return;
+  if (hasIdentity(config)) return;
   if (isFromSetup(origins.data) && !existsSync(config.data))
     throw lostDataError(config, 'that directory, which `concord-node setup` created, is missing');
   if (!wouldBootstrap(config)) return;

@@ -105,7 +105,7 @@ export class LockRejections {
       const { left_ms, isMinHold } = delayOf(lock, mode, now);
       const reason = isMinHold
         ? '(minimum hold), because it was acquired recently'
-        : "(lock delay), because its holder's session ended";
+        : '(lock delay), because its last holder has lost it';
       return `is unavailable for another ${left_ms} ms ${reason}`;
     }
     return 'has earlier requests waiting for it';

@@ -45,5 +45,8 @@ async function checkHealth(mustBeSafe: boolean, call: CommandCall): Promise<Heal
   const problems = describeProblems(status, call.place);
   if (mustBeSafe && (computeTolerance(status).node_failures_left ?? 0) === 0)
     problems.push(call.place.render(advice`the cluster would not survive a node failure: see ${suggest('status')}`));
+  // Those clients could lose their locks if another node stopped now.
+  for (const { state } of mustBeSafe ? status.members : [])
+    if (state?.awaited_clients) problems.push(`${state.node} is waiting for its clients to reconnect`);
   return { status, problems };
 }

@@ -76,6 +76,18 @@ describe('a node with an empty data directory', () => {
     expect(() => checkBootstrap(loadSettings(PEERS_SETTING))).to.throw(`rm ${record}`);
   });
 
+  it('checks that record if a refused join has left an identity, but not if the node has bootstrapped', async () => {
+    const record = recordMembers({ n2: 'b' });
+    const write = (cluster: string) =>
+      fromCallback((done) =>
+        writeIdentity(realFileSystem, join(directory, 'data'), newIdentity(cluster, 'n1', 'a'), done),
+      );
+    await write('concord');
+    expect(() => checkBootstrap(loadSettings(PEERS_SETTING))).to.throw(`rm ${record}`);
+    await write('concord#0123');
+    checkBootstrap(loadSettings(PEERS_SETTING));
+  });
+
   it('ignores that record if it joins, restores another backup, has other initial members or has a supervisor', () => {
     recordMembers({ n2: 'b' });
     const severalPeers = 'peers: { n1: 127.0.0.1:7101, n2: 127.0.0.1:7102 }\n';

@@ -48,6 +48,7 @@ describe('health --safe and --wait', () => {
 
   for (const [title, first] of [
     ['is not safe', withOneReplica],
+    ['awaits the clients of a restarted node', () => ({ awaited_clients: 2 })],
     ['does not respond', () => new ConcordError('UNREACHABLE')],
   ] as const)
     it(`repeats the check if the cluster ${title} at first`, async () => {
