@@ -23,6 +23,9 @@ const IN_CODE_ADVICE = 'replace the preload with `setDefaultBackendFactory(creat
 const BUNDLE_ADVICE = `Mark bullmq as external in the bundler (Next.js: \`serverExternalPackages: ['bullmq']\`), or ${IN_CODE_ADVICE}.`;
 
 const BUN_PROBLEM = `has no effect on Bun, so queues would stay on Redis. Use Node.js, or ${IN_CODE_ADVICE}.`;
+const LATE_PROBLEM =
+  'was loaded after the application had created a BullMQ queue, worker, listener or flow, which would stay on Redis. ' +
+  'Load the preload first, as in `node --import concord-client/bullmq/register app.js`.';
 const JEST_PROBLEM =
   'has no effect on tests in Jest if Node.js loads it, so their queues would stay on Redis. Instead of `--import`, ' +
   "`--require` or NODE_OPTIONS, set `setupFiles: ['concord-client/bullmq/register']` in Jest's configuration.";
@@ -97,6 +100,7 @@ function register(): void {
       refuse(
         `cannot reach a BullMQ from a bundle or a custom loader, whose queues would stay on Redis. ${BUNDLE_ADVICE}`,
       ),
+    onEarlierQueue: () => refuse(LATE_PROBLEM),
     onJest() {
       if (!isInJestWorker) refuse(JEST_PROBLEM);
     },

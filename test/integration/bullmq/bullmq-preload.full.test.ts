@@ -70,6 +70,12 @@ const FILES = {
     };
     for (const name of process.argv.slice(2)) console.log(open[name]().getBackend().concordQueue !== undefined);
     process.exit();`,
+  'app/early.cjs': `const bullmq = require('bullmq');
+    const [name, options] = [process.argv[2], ${OPTIONS}];
+    const args = { FlowProducer: [options], Worker: ['mail', null, options] }[name] ?? ['mail', options];
+    new bullmq[name](...args).on('error', () => {});`,
+  'app/late.cjs': `require('./early.cjs'); require('${PRELOAD}'); process.exit();`,
+  'app/late.mjs': `import 'bullmq'; import './early.cjs'; import '${PRELOAD}'; process.exit();`,
   'app/lazy.mjs': "await import('./open.mjs');",
   'app/first-import.mjs': `import '${PRELOAD}';
     import '../bundles/open.mjs';`,
@@ -151,6 +157,24 @@ describe('the BullMQ preload', function () {
   it('moves a copy of BullMQ that an earlier preload has loaded', async () => {
     const result = await run(['-r', './mailer/node_modules/bullmq', '-r', PRELOAD, 'app/backend.cjs']);
     expect(result).to.deep.equal(success('{bull}mail\n'));
+  });
+
+  for (const file of ['app/late.cjs', 'app/late.mjs'])
+    for (const name of ['Queue', 'Worker', 'QueueEvents', 'QueueEventsProducer', 'FlowProducer'])
+      it(`fails if ${file} has already created a ${name}`, async () => {
+        const { failed, stderr } = await run([file, name]);
+        expect(stderr).to.match(/ConcordError.*was loaded after.*--import/);
+        expect(failed).to.equal(true);
+      });
+
+  it('fails if the oldest supported BullMQ already has a queue', async () => {
+    const { stderr } = await run(['-r', './mailer/index.cjs', '-r', PRELOAD, 'exit.cjs']);
+    expect(stderr).to.include('was loaded after');
+  });
+
+  it('accepts an earlier Relay, which always stays on Redis', async () => {
+    const script = `new (require('./app/node_modules/bullmq').Relay)(${OPTIONS}); require('${PRELOAD}'); process.exit();`;
+    expect(await run(['-e', script])).to.deep.equal(success(''));
   });
 
   it('passes silently through npm to a script that sets the address and changes its directory', async () => {

@@ -2,6 +2,7 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { createRequire, Module } from 'node:module';
 import { dirname, join } from 'node:path';
+import { queryObjects } from 'node:v8';
 import type * as BullMQ from 'bullmq';
 import { throwInvalid } from '../../key-space.js';
 import type { Sandbox } from './inheritance.js';
@@ -19,6 +20,8 @@ export interface CopyListener {
   onBundle(file: string): void;
   /** Called in the constructor of a queue, worker, listener or flow of any other copy, before it has a backend. */
   onUnreachedQueue(): void;
+  /** Called if a queue, worker, listener or flow of a copy that is already loaded uses Redis. */
+  onEarlierQueue(): void;
   /** Called for Jest's module loader, which bypasses that of Node.js. */
   onJest(): void;
 }
@@ -48,15 +51,18 @@ export function watchCopies(listener: CopyListener): void {
   };
   watchUnreachedQueues(listener.onUnreachedQueue);
   for (const [file, cached] of Object.entries(createRequire(process.execPath).cache))
-    if (cached?.loaded) inspectModule(cached, file, listener);
+    if (cached?.loaded && inspectModule(cached, file, listener) === 'create-backend')
+      findEarlierQueues(cached.require('../classes/redis-queue-backend'), listener);
 }
 
 /** Reports the copy that `location` resolves. Use it under Jest's module loader, which has no hook. */
 export function loadCopy(location: string, listener: CopyListener): void {
   // In Jest 29, the CommonJS build gets the real `createRequire`, whose modules the tests do not see.
   const load = typeof require === 'function' ? require : createRequire(location);
+  const wasLoaded = load.resolve('bullmq') in load.cache;
   const library = load('bullmq');
   checkVersion(load('bullmq/package.json').version, dirname(load.resolve('bullmq/package.json')));
+  if (wasLoaded) findEarlierQueues(library, listener);
   markReached(library.QueueBase);
   markReached(library.FlowProducer);
   listener.onBackendModule(library, library);
@@ -65,7 +71,23 @@ export function loadCopy(location: string, listener: CopyListener): void {
   listener.onSandboxModule(library);
 }
 
-function inspectModule(loaded: Module, file: string, listener: CopyListener): void {
+/** BullMQ keeps no list of its objects. The search collects garbage, so it is only for a copy that was loaded earlier. */
+function findEarlierQueues(
+  { RedisQueueBackend }: Pick<typeof BullMQ, 'RedisQueueBackend'>,
+  listener: CopyListener,
+): void {
+  // The application can do nothing about the warning that `queryObjects()` is experimental.
+  const { emitWarning } = process;
+  process.emitWarning = () => {};
+  try {
+    if (queryObjects(RedisQueueBackend, { format: 'count' }) > 0) listener.onEarlierQueue();
+  } finally {
+    process.emitWarning = emitWarning;
+  }
+}
+
+/** Returns the part of BullMQ that `file` is, if it is a watched one. */
+function inspectModule(loaded: Module, file: string, listener: CopyListener): string | undefined {
   const [, directory, part] = WATCHED_FILE.exec(file) ?? [];
   if (directory === undefined) return;
   const manifest = join(directory, 'package.json');
@@ -78,6 +100,7 @@ function inspectModule(loaded: Module, file: string, listener: CopyListener): vo
   if (part === 'worker') listener.onWorkerModule(loaded.exports);
   if (part === 'queue-events') listener.onEventsModule(loaded.exports);
   if (part === 'child') listener.onSandboxModule(loaded.exports);
+  return part;
 }
 
 function checkVersion(version: string, directory: string): void {
