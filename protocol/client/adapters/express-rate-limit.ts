@@ -11,7 +11,7 @@ import {
   throwInvalid,
 } from './key-space.js';
 import { warnOfLibraryVersion } from './library-version.js';
-import { findPeers, type Peers, reserveUnnamed, SHARING_ADVICE } from './store-identity.js';
+import { findPeers, type Peers, releaseUnnamed, reserveUnnamed, SHARING_ADVICE } from './store-identity.js';
 import type { StoreOptions } from './types.js';
 
 export type { StoreOptions };
@@ -58,7 +58,7 @@ export class ConcordRateLimitStore {
   readonly #unnamedPeers: Peers | undefined;
   readonly #order = new CallOrder<'read' | 'decrement' | CounterChanges>();
   #limiter: Limiter | undefined;
-  /** Why every call fails. The limiter only logs an error of `init()`, and then uses the store. */
+  /** Why every call fails, in case a wrapper of the store hides the refusal from `rateLimit()`. */
   #refusal: string | undefined;
   #isDecrementFailing = false;
 
@@ -83,9 +83,10 @@ export class ConcordRateLimitStore {
     const window_ms = Math.ceil(windowMs);
     // Every process derives the same name, in whatever order it creates its limiters.
     const counters = this.#allLimiters.exclusiveTo(`${typeof limit === 'number' ? limit : ''}/${window_ms}`);
-    if (counters.prefix === this.#limiter?.counters.prefix) return;
     if (this.#limiter !== undefined)
-      this.#refuse('two rate limiters use one ConcordRateLimitStore: create a store for each limiter');
+      this.#refuse(
+        'two rate limiters use one ConcordRateLimitStore: create a store for each limiter, or use one limiter for both routes',
+      );
     if (this.#unnamedPeers && !reserveUnnamed(this.#unnamedPeers, counters.prefix, this))
       this.#refuse(
         `two rate limiters have the same \`windowMs\` and \`limit\`, so they would share their counters: give each limiter's ConcordRateLimitStore its own \`prefix\`. ${SHARING_ADVICE}`,
@@ -147,6 +148,11 @@ export class ConcordRateLimitStore {
     await this.#order.runSweep(this.#counters.createSweep());
   }
 
+  /** Lets a new store without a `prefix` replace this one, as in a hot reload. The cluster connection stays open. */
+  shutdown(): void {
+    if (this.#unnamedPeers) releaseUnnamed(this.#unnamedPeers, this);
+  }
+
   async #subtractOne(id: string): Promise<void> {
     const key = this.#counters.keyOf(id);
     const last = this.#order.lastKind(id);
@@ -184,6 +190,8 @@ export class ConcordRateLimitStore {
 
   #refuse(reason: string): never {
     this.#refusal = reason;
+    // Newer versions of `rateLimit()` only log an error of `init()`. They then bind `resetKey`, which stops the start.
+    Object.defineProperty(this, 'resetKey', { get: () => throwInvalid(reason), configurable: true });
     return throwInvalid(reason);
   }
 }

@@ -15,7 +15,15 @@ import {
   tryConditionalWrite,
 } from './key-space.js';
 import { warnOfLibraryVersion } from './library-version.js';
-import { addKeyvRange, findPeers, isSession, type Peers, reserveUnnamed, SHARING_ADVICE } from './store-identity.js';
+import {
+  addKeyvRange,
+  findPeers,
+  isSession,
+  type Peers,
+  releaseUnnamed,
+  reserveUnnamed,
+  SHARING_ADVICE,
+} from './store-identity.js';
 import type { StoreOptions } from './types.js';
 
 export type { StoreOptions };
@@ -60,8 +68,8 @@ const OPTIONS = new OptionNames('ConcordKeyvStore', KEYS, {
 });
 
 /**
- * Stores the entries of one Keyv instance in the cluster's cache. Keyv calls the methods. `keyv.disconnect()` leaves
- * the cluster connection open.
+ * Stores the entries of one Keyv instance in the cluster's cache. Keyv calls the methods. `new Keyv()` throws
+ * INVALID if the instance could read or clear the entries of another one by accident.
  */
 export class ConcordKeyvStore extends EventEmitter {
   /** Keyv 5 offers `iterator()` only for a fixed list of dialects, and this one is on the list of every 5.x. */
@@ -76,6 +84,8 @@ export class ConcordKeyvStore extends EventEmitter {
   #listenerCount = Number.POSITIVE_INFINITY;
   /** True once a second Keyv instance seems to have set the namespace. */
   #canBeShared = false;
+  /** True from the creation of a Keyv instance with this store until `disconnect()`. */
+  #hasKeyv = false;
   readonly #peers: Peers;
   readonly #hasPrefix: boolean;
   readonly #evictable: boolean;
@@ -92,6 +102,7 @@ export class ConcordKeyvStore extends EventEmitter {
     this.#evictable = checkFlag('evictable', options?.evictable);
     // Unlike a declared accessor, this keeps the property optional, as Keyv's type of a store requires.
     Object.defineProperty(this, 'namespace', { get: () => this.#namespace, set: this.#setNamespace, enumerable: true });
+    this.#watchForKeyv6();
   }
 
   async get<Value>(key: string): Promise<Value | undefined> {
@@ -153,6 +164,12 @@ export class ConcordKeyvStore extends EventEmitter {
     yield* await this.#order.runListing(async () => entries);
   }
 
+  /** Lets a new store or Keyv instance replace this one, as in a hot reload. The cluster connection stays open. */
+  async disconnect(): Promise<void> {
+    releaseUnnamed(this.#peers, this);
+    this.#hasKeyv = false;
+  }
+
   /** `call` uses the public method for one key, which a subclass can override. */
   #mapMany<I, R>(
     items: readonly I[],
@@ -211,44 +228,64 @@ export class ConcordKeyvStore extends EventEmitter {
     return keys.write(id, value, ttl_ms, { evictable: this.#evictable });
   }
 
+  /**
+   * An instance of Keyv 6 without a namespace never sets one. It only reads `capabilities`, and then adds an error
+   * listener. That is the last chance to refuse it, because hosts such as cache-manager discard the errors of calls.
+   */
+  #watchForKeyv6(): void {
+    let isKeyvNext = false;
+    const get = () => {
+      isKeyvNext = true;
+    };
+    Object.defineProperty(this, 'capabilities', { get, configurable: true });
+    this.on('newListener', (event) => {
+      if (event !== 'error' || !isKeyvNext) return;
+      isKeyvNext = false;
+      if (this.#hasKeyv)
+        throwInvalid(
+          'two Keyv instances cannot share one ConcordKeyvStore, because each would read and clear the entries of the other: create a store for each Keyv instance',
+        );
+      // An instance with a namespace sets it only afterwards, and so cannot be told apart yet.
+      this.#select(this.#namespace ?? '');
+      this.#hasKeyv = true;
+      this.#listenerCount = this.listenerCount('error') + 1;
+    });
+  }
+
   #setNamespace(namespace: string | undefined): void {
     // Each Keyv instance adds a listener before it sets the namespace. A single instance can change its own namespace.
     const listenerCount = this.listenerCount('error');
     const canBeShared = this.#canBeShared || listenerCount === 0 || listenerCount > this.#listenerCount;
-    if (this.#namespace !== undefined && namespace !== this.#namespace && canBeShared)
+    if ((this.#hasKeyv || this.#namespace !== undefined) && namespace !== this.#namespace && canBeShared)
       throwInvalid(
-        `the Keyv namespaces ${describeValue(this.#namespace)} and ${describeValue(namespace)} cannot share one ConcordKeyvStore, because clear() of either would delete the entries of both: create a store for each Keyv instance. With only one instance, pass the namespace to new Keyv()`,
+        `the Keyv namespaces ${describeValue(this.#namespace ?? '')} and ${describeValue(namespace)} cannot share one ConcordKeyvStore, because clear() of either would delete the entries of both: create a store for each Keyv instance. With only one instance, pass the namespace to new Keyv()`,
       );
-    const [previous, next] = [this.#namespace ?? '', namespace ?? ''];
-    // An instance can get its name after its creation, so a default namespace is refused only at its first use.
-    if (!DEFAULT_NAMESPACES.includes(next)) this.#select(next);
-    else if (!this.#hasPrefix) reserveUnnamed(this.#peers, this.#allNamespaces.within(next).prefix, this);
-    const { prefix: left } = this.#allNamespaces.within(previous);
-    if (previous !== next && this.#peers.unnamed.get(left) === this) this.#peers.unnamed.delete(left);
-    if (this.#current?.namespace !== next) this.#current = undefined;
+    const previous = this.#current?.keys.prefix ?? '';
+    const { prefix } = this.#select(namespace ?? '');
+    if (previous !== prefix && this.#peers.unnamed.get(previous) === this) this.#peers.unnamed.delete(previous);
     this.#namespace = namespace;
+    this.#hasKeyv ||= listenerCount > 0;
     this.#canBeShared ||= listenerCount > this.#listenerCount;
     this.#listenerCount = listenerCount;
   }
 
   get #keys(): KeySpace<unknown> {
-    return this.#select(this.namespace ?? '');
+    return this.#current?.keys ?? this.#select('');
   }
 
   #select(namespace: string): KeySpace<unknown> {
-    if (namespace === this.#current?.namespace) return this.#current.keys;
     const keys = this.#allNamespaces.within(namespace);
     if (!this.#hasPrefix && DEFAULT_NAMESPACES.includes(namespace) && !reserveUnnamed(this.#peers, keys.prefix, this))
       throwInvalid(
-        `two Keyv instances have no \`namespace\`, so they would share and clear their entries: give each its own, as in new Keyv({ store, namespace }). ${SHARING_ADVICE}`,
+        `an earlier Keyv instance has no \`namespace\`, so this one could share and clear its entries: give each its own, as in new Keyv({ store, namespace }), or disconnect() the earlier one first. ${SHARING_ADVICE}`,
       );
     const otherPrefix = addKeyvRange(this.#peers, keys.prefix, this.#allNamespaces.prefix);
     if (otherPrefix !== undefined)
       throwInvalid(
         `the keys ${describeValue(`${keys.prefix}*`)} of this Keyv store overlap with those of the store with the prefix ${describeValue(otherPrefix)}, so clear() could delete the wrong entries: use prefixes of which neither starts with the other`,
       );
-    this.#current = { namespace, keys };
-    return keys;
+    if (namespace !== this.#current?.namespace) this.#current = { namespace, keys };
+    return this.#current.keys;
   }
 }
 

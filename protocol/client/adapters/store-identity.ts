@@ -12,11 +12,11 @@ export const SHARING_ADVICE =
 /** For each client. Beyond this, the namespace that was selected least recently is forgotten. */
 const KEYV_RANGES_MAX = 10_000;
 
-/** The stores of one client, each by the start of its cache keys. An entry outlives its store, as the data does. */
+/** The stores of one client, each by the start of its cache keys. */
 export interface Peers {
   /** The stores without a `prefix` or `namespace`. Two equal ones probably serve two purposes. */
   readonly unnamed: Map<string, object>;
-  /** The `prefix` of each Keyv namespace. */
+  /** The `prefix` of each Keyv namespace. An entry outlives its store, as the data does. */
   readonly keyvPrefixes: Map<string, string>;
 }
 
@@ -32,6 +32,11 @@ export function findPeers(cluster: Cluster): Peers {
 export function reserveUnnamed({ unnamed }: Peers, start: string, store: object): boolean {
   if (!unnamed.has(start)) unnamed.set(start, store);
   return unnamed.get(start) === store;
+}
+
+/** Lets another store without a name take the place of `store`. */
+export function releaseUnnamed({ unnamed }: Peers, store: object): void {
+  for (const [start, owner] of unnamed) if (owner === store) unnamed.delete(start);
 }
 
 /**

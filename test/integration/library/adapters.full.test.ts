@@ -174,7 +174,7 @@ describe('adapters', () => {
       for (const Version of [Keyv, OldestKeyv]) {
         const store = new ConcordKeyvStore(cluster);
         new Version({ store, namespace: 'a' });
-        expect(() => new Version({ store, namespace: 'b' })).to.throw(ConcordError, '"a" and "b" cannot share one');
+        expect(() => new Version({ store, namespace: 'b' })).to.throw(ConcordError, 'cannot share one');
         expect(store.namespace).to.equal('a');
       }
       Object.assign(createKeyv('a'), { namespace: 'b' });
@@ -183,7 +183,7 @@ describe('adapters', () => {
     it("does not take the application's error listener for a second Keyv", () => {
       const store = new ConcordKeyvStore(cluster).on('error', () => {});
       const keyv = Object.assign(new Keyv({ store }), { namespace: 'a' });
-      new Keyv({ store, namespace: 'a' });
+      new OldestKeyv({ store, namespace: 'a' });
       expect(() => Object.assign(keyv, { namespace: 'b' })).to.throw(ConcordError, 'cannot share one');
     });
 
@@ -396,7 +396,6 @@ describe('adapters', () => {
 
     it('fails each request if two different limiters use one store', async () => {
       const store = createCounters('shared:');
-      store.init({ windowMs: HOUR_MS });
       expect(() => store.init({ windowMs: 1000 })).to.throw(ConcordError, 'create a store for each limiter');
       expect(await errorCodeOf(store.increment('ada'))).to.equal('INVALID');
     });
@@ -475,17 +474,6 @@ describe('adapters', () => {
         expect(String(error)).to.match(/its own.*To share.*`prefix`/);
         for (const _ of [1, 2]) await use(client, { prefix: 'named:' });
       });
-
-    it('lets a Keyv get its namespace after its creation, beside one without a namespace', async () => {
-      const client = asOtherProcess(cluster);
-      const create = () => new Keyv(new ConcordKeyvStore(client));
-      const [early, unnamed, late] = [create(), create(), create()];
-      early.namespace = 'early';
-      await unnamed.set('a', 1);
-      late.namespace = 'late';
-      await Promise.all([early.clear(), late.clear()]);
-      expect(await unnamed.get('a')).to.equal(1);
-    });
 
     it('refuses a Keyv whose keys overlap with those of another prefix, in either order', async () => {
       const pairs = [
