@@ -3,9 +3,9 @@
  * first invalidates the copy here.
  */
 
-import { types } from 'node:util';
 import type { CacheLine, LineRecord } from '../../coherence/cache-line.js';
 import { decodeCacheValue } from '../../coherence/wire.js';
+import { isPlainObject } from '../../encoding/codec.js';
 import { ConcordError } from '../../errors.js';
 import { type HeapTimer, UNSET_SLOT } from '../../platform/timer-heap.js';
 import { allGroupNames } from '../../schema/routing.js';
@@ -321,10 +321,10 @@ function decodeRecord({ value }: LineRecord): unknown {
   return decodeCacheValue(value);
 }
 
-/** True if the value contains a Date or a Map, which a reader could change for all others even if it is frozen. */
+/** True if the value contains an object that freezing does not protect, such as a Buffer, a Date or a Map. */
 function hasMutableParts(value: unknown): boolean {
-  if (typeof value !== 'object' || value === null || Buffer.isBuffer(value)) return false;
-  return types.isDate(value) || types.isMap(value) || Object.values(value).some(hasMutableParts);
+  if (typeof value !== 'object' || value === null) return false;
+  return !(Array.isArray(value) || isPlainObject(value)) || Object.values(value).some(hasMutableParts);
 }
 
 /** Freezes a value recursively, so that no reader can change it for others. Buffers cannot be frozen. */
