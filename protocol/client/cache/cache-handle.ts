@@ -118,6 +118,10 @@ export class CacheHandle<T> implements Cache<T> {
     return this.#remote.deleteMany(keys, withSurplus(options, surplus), this.#durability);
   }
 
+  deletePrefix(prefix: string, options?: WriteOptions, ...surplus: unknown[]): Promise<void> {
+    return this.#remote.deletePrefix(prefix, withSurplus(options, surplus), this.#durability);
+  }
+
   ttl(key: string, options?: CallOptions, ...surplus: unknown[]): Promise<number | undefined> {
     return this.#remote.ttl(key, withSurplus(options, surplus));
   }

@@ -87,7 +87,7 @@ async function* mergeSorted(
   }
 }
 
-const CONCURRENT_KEYS_MAX = 256;
+export const CONCURRENT_KEYS_MAX = 256;
 /** Few longer values are written at a time, because a client rejects commands once 64 MiB of them wait for a shard. */
 const SMALL_VALUE_LENGTH_MAX = 64 << 10;
 const LARGE_VALUES_PER_BATCH_MAX = 16;

@@ -78,6 +78,9 @@ export const CACHE_OPTIONS = {
   registration: callOptionNames('a key registration', { ...REGISTER_ALIASES, ifVersion: 'register() with ifVersion' }),
   watch: new OptionNames('cache.watch', WATCH_KEYS, { prefix: 'watchPrefix()', recursive: 'watchPrefix()' }),
   delete: new OptionNames('cache.delete', DELETE_KEYS, CONDITION_ALIASES).narrowedBy('keys() to select the keys'),
+  deletePrefix: new OptionNames('cache.deletePrefix', { durability: true, ...CALL_KEYS }).narrowedBy(
+    'a longer prefix, or keys() and deleteMany()',
+  ),
   keys: new OptionNames('cache.keys', LIST_KEYS, {
     match: 'the prefix, which is the first argument',
     prefix: 'the first argument',

@@ -45,6 +45,7 @@ import { KeyExistenceProbe } from './key-probe.js';
 import { type RegisteredKey, Registration } from './key-registration.js';
 import { BufferedKeyWatch, type StreamedWatch, type WatchQuota } from './key-watch.js';
 import { CACHE_OPTIONS, checkDurability } from './options.js';
+import { deletePrefix } from './prefix-deletion.js';
 import { RegistrationMonitor } from './registration-monitor.js';
 import type { ShardWatchOwner } from './shard-watch.js';
 import type {
@@ -310,6 +311,18 @@ export class RemoteCache<T> implements CacheReads<T> {
   async deleteMany(keys: Iterable<string>, rawOptions: WriteOptions | undefined, fallback: Durability): Promise<void> {
     const options = CACHE_OPTIONS.delete.check(rawOptions);
     await forEachConcurrent(new Set(checkKeys(keys)), (key) => this.delete(key, options, fallback));
+  }
+
+  async deletePrefix(prefix: string, rawOptions: WriteOptions | undefined, fallback: Durability): Promise<void> {
+    const options = CACHE_OPTIONS.deletePrefix.check(rawOptions);
+    const { durability } = parseWriteOptions(options, fallback);
+    const { durability: _, ...callOptions } = checkOptions(options);
+    this.#connection.checkCall(callOptions);
+    this.flushIncrements();
+    await deletePrefix(this.#connection, prefix, callOptions, {
+      list: () => this.keys(prefix, { ...callOptions, includeLoading: true }),
+      delete: (key) => this.delete(key, callOptions, durability),
+    });
   }
 
   keys(prefix: string, rawOptions?: KeysOptions): AsyncIterable<string> {

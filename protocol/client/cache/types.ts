@@ -316,6 +316,19 @@ export interface Cache<T = unknown> {
     keys: Iterable<string>,
     options?: Defined<Omit<WriteOptions, 'expire_ms' | 'evictable'>, Given>,
   ): Promise<void>;
+  /**
+   * Deletes the keys that start with `prefix`, on all shards. A `getOrSet()` that is loading such a key still returns
+   * its result, but does not store it. The call is not atomic: a key that is written while it runs can remain.
+   *
+   * Each request has its own timeout, so use `signal` to limit the whole call. If the call fails after it may have
+   * deleted a key, the error is indefinite, and `details.count` is the number of confirmed deletions. A retry is safe.
+   * @throws ConcordError INVALID if `prefix` is empty; FORBIDDEN if the user cannot read every possible key with the
+   * prefix, or cannot write one that exists
+   */
+  deletePrefix<Given = unknown>(
+    prefix: string,
+    options?: Defined<Omit<WriteOptions, 'ifVersion' | 'expire_ms' | 'evictable'>, Given>,
+  ): Promise<void>;
   /** Lists all keys, as `keys('')` does. */
   keys(): AsyncIterable<string>;
   /**
@@ -342,7 +355,7 @@ export interface NearCacheOptions extends CacheOptions {
 /**
  * A cache that keeps the values it reads in the application's process. Any write to a key first invalidates the copy
  * here, so values are never stale. All reads of a key return the same frozen object, except that a value that contains
- * a `Date` is decoded for each read. Returned by `cluster.nearCache()`.
+ * a `Buffer` or a `Date` is decoded for each read. Returned by `cluster.nearCache()`.
  */
 export interface NearCache<T = unknown> extends Cache<T> {
   /**

@@ -52,6 +52,8 @@ describe('a load of getOrSet()', function () {
     'deleteMany()': (key) => client.cache().deleteMany([key, 'other'], { durability }),
     "a near cache's delete()": (key) => client.nearCache().delete(key, { durability }),
     "a near cache's deleteMany()": (key) => client.nearCache().deleteMany([key], { durability }),
+    'deletePrefix()': (_, prefix) => client.cache().deletePrefix(prefix, { durability }),
+    'deletePrefix() of the loading client': (_, prefix) => loader.nearCache().deletePrefix(prefix, { durability }),
     async 'the deletion of the keys that are listed with `includeLoading`'(_, prefix) {
       for await (const key of client.cache().keys(prefix, { includeLoading: true }))
         await client.cache().delete(key, { durability });

@@ -144,6 +144,7 @@ function cacheCalls(cacheOf: (client: Cluster) => Cache): Record<string, PublicC
     getMany: (cache, c) => cache.getMany(c.given(manyKeys(c.name)), c.options()),
     setMany: (cache, c) => cache.setMany(c.given(manyKeys(c.name).map((key) => [key, BODY] as const)), c.options()),
     deleteMany: (cache, c) => cache.deleteMany(c.given(manyKeys(c.name)), c.options()),
+    deletePrefix: (cache, c) => cache.set(c.name, 1).then(() => cache.deletePrefix(c.name, c.options())),
     keys: (cache, c) => cache.set(c.name, 1).then(() => collect(cache.keys(c.name, c.options()))),
     onInvalidate: (cache, c) =>
       untilCalled(

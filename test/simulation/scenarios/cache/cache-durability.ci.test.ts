@@ -18,6 +18,7 @@ const WRITES: Record<string, (cache: Cache, key: string, options?: WriteOptions)
   delete: (cache, key, options) => cache.delete(key, options),
   setMany: (cache, key, options) => cache.setMany([[key, 2]], options),
   deleteMany: (cache, key, options) => cache.deleteMany([key], options),
+  deletePrefix: (cache, key, options) => cache.deletePrefix(key, options),
 };
 
 describe('the durability of key writes', () => {

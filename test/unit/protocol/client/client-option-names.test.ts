@@ -132,6 +132,7 @@ describe('unknown options in client calls', () => {
     [`${kind}.getMany`]: (options) => cluster[kind]().getMany(['k'], options),
     [`${kind}.setMany`]: (options) => cluster[kind]().setMany([['k', 1]], options),
     [`${kind}.deleteMany`]: (options) => cluster[kind]().deleteMany(['k'], options),
+    [`${kind}.deletePrefix`]: (options) => cluster[kind]().deletePrefix('k', options),
     [`${kind}.keys`]: (options) => firstItem(cluster[kind]().keys('k', options)),
   });
   const callsByName = {
