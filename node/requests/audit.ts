@@ -1,10 +1,10 @@
 /** The audit log: one line in the node's log for each operator action, destructive action and failed login. */
 
-import { clipText } from '../../protocol/encoding/fields.js';
 import type { ConcordError } from '../../protocol/errors.js';
 import type { Scheduler } from '../../protocol/platform/env.js';
 import { parseSecret } from '../../protocol/secrets/secret.js';
 import { redactSecrets } from '../../protocol/secrets/secret-text.js';
+import { truncateText } from '../../protocol/util/truncate-text.js';
 import type { Envelope } from '../../protocol/wire/envelope.js';
 import type { WireMessage } from '../../protocol/wire/messages.js';
 import type { Outcome } from '../engine/service.js';
@@ -205,5 +205,5 @@ function outcomeOf(response: WireMessage): string {
 
 /** Redacts before truncating. Replaces Unicode line separators, which JSON does not escape and some tools split at. */
 function sanitize(text: string, length_max = TEXT_LENGTH_MAX): string {
-  return clipText(redactSecrets(text), length_max).replace(/[\u0085\u2028\u2029]/g, ' ');
+  return truncateText(redactSecrets(text), length_max).replace(/[\u0085\u2028\u2029]/g, ' ');
 }

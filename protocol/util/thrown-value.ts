@@ -1,5 +1,6 @@
 /** Converts any value that an application throws to text. */
 import { inspect, types } from 'node:util';
+import { truncateText } from './truncate-text.js';
 
 const LENGTH_MAX = 2000;
 /** One long field must not hide the others. */
@@ -19,7 +20,7 @@ const CREDENTIAL_NAME = /secret|token|passw|authorization|cookie|credential|(api
 /** Returns the value's message, else its own text, else its fields, in up to 2,000 characters. Never throws. */
 export function describeThrown(value: unknown): string {
   const text = attempt(() => ownTextOf(value)) ?? attempt(() => fieldsOf(value));
-  return text?.slice(0, LENGTH_MAX) ?? 'the thrown value cannot be converted to a string';
+  return truncateText(text ?? 'the thrown value cannot be converted to a string', LENGTH_MAX);
 }
 
 /** Returns the value's message, else its own text, else undefined. */

@@ -1,7 +1,6 @@
 /** Converts a job to Concord's format, and finds what exceeds a limit of that format. */
 
 import { DATA_BYTES_MAX } from '../../protocol/client/adapters/bullmq/job-format.js';
-import { clipText } from '../../protocol/encoding/fields.js';
 import { encodeValue } from '../../protocol/encoding/user-value.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { toPairs } from '../../protocol/schema/primitives/named-values.js';
@@ -19,6 +18,7 @@ import {
   QUEUE_LIMIT_DECLARATIONS,
   QUEUE_NAMING,
 } from '../../protocol/schema/services/queues/queue-model.js';
+import { truncateText } from '../../protocol/util/truncate-text.js';
 import { bytesOfField, bytesOfResult } from './job-values.js';
 import type { Hash, Job } from './queue-ends.js';
 import { toCount } from './queue-ends.js';
@@ -36,7 +36,7 @@ const POLICIES = [
 const omitUndefined = (fields: object) => Object.entries(fields).filter(([, value]) => value !== undefined);
 const toLines = (log: readonly string[]) =>
   keepNewest(
-    log.slice(-job_log_lines_max.value).map((line) => clipText(line, job_log_line_length_max.value)),
+    log.slice(-job_log_lines_max.value).map((line) => truncateText(line, job_log_line_length_max.value)),
     job_log_bytes_max.value,
   );
 
@@ -131,7 +131,7 @@ function toFields({ state, due, hash, opts, log, dedup }: Job): BullMQJobFields 
 
 function toSavedAttempts({ atm, attemptsMade, ats, stc, failedReason, stacktrace, progress, pb, processedOn }: Hash) {
   const stacks = (JSON.parse(stacktrace || '[]') as unknown[]).map((stack) =>
-    JSON.stringify(clipText(String(stack), REASON_LENGTH_MAX / 2)),
+    JSON.stringify(truncateText(String(stack), REASON_LENGTH_MAX / 2)),
   );
   return {
     attemptsMade: toCount(attemptsMade ?? atm),
@@ -139,7 +139,7 @@ function toSavedAttempts({ atm, attemptsMade, ats, stc, failedReason, stacktrace
     stalls: toCount(stc),
     // The last start precedes all of the job's deliveries on Concord.
     retriedAfter: processedOn ? -1 : undefined,
-    failedReason: failedReason && clipText(failedReason, REASON_LENGTH_MAX),
+    failedReason: failedReason && truncateText(failedReason, REASON_LENGTH_MAX),
     stacktrace: stacktrace && `[${keepNewest(stacks, VALUE_BYTES_MAX - 2).join()}]`,
     progress: progress || undefined,
     processedBy: pb,

@@ -1,13 +1,13 @@
 /** Reads and changes one job. */
 import type { IQueueBackend, JobJson } from 'bullmq';
 import { decodeBody } from '../../../encoding/body-value.js';
-import { clipText } from '../../../encoding/fields.js';
 import { parseReference } from '../../../schema/chunked-values.js';
 import { decodeResult } from '../../../schema/job-results.js';
 import type { ArgumentOf } from '../../../schema/operations.js';
 import { fromPairs } from '../../../schema/primitives/named-values.js';
 import { type ChangeFields, REFUSALS } from '../../../schema/services/queues/bullmq.js';
 import { JOB_UPDATE_SERVICE } from '../../../schema/services/queues/job-updates.js';
+import { truncateText } from '../../../util/truncate-text.js';
 import { rereadIfGone } from '../../session/chunked/downloads.js';
 import { isRefusal, type RefusedCall, rethrowRefusal, toRefusalError } from './failures.js';
 import {
@@ -142,7 +142,7 @@ export function createJobMethods(queue: NativeQueue) {
       }),
     addLog: (jobId, line, keepLogs = 0) =>
       change({ jobId, command: 'addLog' }, 'log', {
-        text: clipText(String(line), LOG_LINE_LENGTH_MAX),
+        text: truncateText(String(line), LOG_LINE_LENGTH_MAX),
         value: toMs(keepLogs),
       }),
     clearLogs: (jobId, keepLogs = 0) => update({ jobId, command: 'clearLogs' }, 'trim_log', { value: toMs(keepLogs) }),

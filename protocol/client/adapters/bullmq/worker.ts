@@ -12,6 +12,7 @@ import { type BullMQSettlement, REFUSALS, type SettlementFields } from '../../..
 import { type BullMQState, workerIdOf } from '../../../schema/services/queues/bullmq-format.js';
 import { JOB_DELIVERY } from '../../../schema/services/queues/queue-fields.js';
 import { QUEUE_LIMIT_DECLARATIONS, VISIBILITY_MS_MAX } from '../../../schema/services/queues/queue-model.js';
+import { truncateText } from '../../../util/truncate-text.js';
 import type { Client } from '../../cluster.js';
 import type { WaitListeners } from '../../session/calls/call.js';
 import { rereadIfGone } from '../../session/chunked/downloads.js';
@@ -285,7 +286,10 @@ export function createWorkerMethods(
     ) {
       const fields: SettlementFields = {
         ...toRetention(retention ?? options.removeOnFail),
-        error: [clipText(String(failedReason ?? ''), TEXT_LENGTH_MAX), clipText(stacktrace?.at(-1) ?? '', 2000)],
+        error: [
+          truncateText(String(failedReason ?? ''), TEXT_LENGTH_MAX),
+          truncateText(stacktrace?.at(-1) ?? '', 2000),
+        ],
         attempts: toMs(opts.attempts ?? 0),
         state: toStateChanges(toSavedFailure({ ...failure, failedReason })),
       };
@@ -339,14 +343,14 @@ function toStateChanges(saved: BullMQState): SettlementFields['state'] {
 
 /** Keeps the newest stack traces that fit, because a failure that cannot be saved would be retried forever. */
 function toSavedFailure({ failedReason, stacktrace = '[]', tm }: FailureFields): BullMQState {
-  const stacks = (JSON.parse(stacktrace) as string[]).map((stack) => String(stack).slice(0, TEXT_LENGTH_MAX / 2));
+  const stacks = (JSON.parse(stacktrace) as string[]).map((stack) => truncateText(String(stack), TEXT_LENGTH_MAX / 2));
   let bytes = 0;
   const lastDropped = stacks.findLastIndex((stack) => {
     bytes += Buffer.byteLength(JSON.stringify(stack)) + 1;
     return bytes > VALUE_BYTES_MAX - 16;
   });
   return {
-    failedReason: failedReason === undefined ? undefined : clipText(String(failedReason), TEXT_LENGTH_MAX),
+    failedReason: failedReason === undefined ? undefined : truncateText(String(failedReason), TEXT_LENGTH_MAX),
     stacktrace: JSON.stringify(stacks.slice(lastDropped + 1)),
     ...(tm !== undefined && { telemetry: toWellFormed(tm) }),
   };

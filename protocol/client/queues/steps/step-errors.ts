@@ -1,7 +1,8 @@
 /** Converts the value that a step has thrown to its stored form, and back for a replay. */
-import { clipText } from '../../../encoding/fields.js';
+
 import { encodeValue } from '../../../encoding/user-value.js';
 import { ConcordError } from '../../../errors.js';
+import { truncateText } from '../../../util/truncate-text.js';
 
 const FIELDS_BYTES_MAX = 2048;
 const MESSAGE_LENGTH_MAX = 500;
@@ -57,7 +58,7 @@ function gettersOf(value: object): string[] {
 }
 
 function simplify(value: unknown, depth: number): unknown {
-  if (typeof value === 'string') return clipText(value, MESSAGE_LENGTH_MAX);
+  if (typeof value === 'string') return truncateText(value, MESSAGE_LENGTH_MAX);
   if (value === null || value instanceof Date || typeof value === 'number' || typeof value === 'boolean') return value;
   if (typeof value !== 'object' || depth >= DEPTH_MAX || ArrayBuffer.isView(value)) return undefined;
   if (Array.isArray(value))

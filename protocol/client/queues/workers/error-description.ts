@@ -1,7 +1,8 @@
 /** Converts a thrown value and its causes to the reason and the stack trace that a queue stores. */
-import { clipText } from '../../../encoding/fields.js';
+
 import { QUEUE_SERVICE } from '../../../schema/services/queues/queues.js';
 import { attempt, describeThrown, ownTextOf } from '../../../util/thrown-value.js';
+import { truncateText } from '../../../util/truncate-text.js';
 
 const { reason_length_max, stack_length_max } = QUEUE_SERVICE.limits;
 /** Ends the search for causes, because a getter can create a new cause each time. */
@@ -9,7 +10,6 @@ const VISITED_ERRORS_MAX = 100;
 /** More errors than this would leave too few characters for each. */
 const DESCRIBED_ERRORS_MAX = 5;
 const AGGREGATED_ERRORS_MAX = 3;
-const TRUNCATION_MARK = '... [truncated]';
 
 /** The labels that introduce an error in the reason and in the stack trace. */
 const LABELS = {
@@ -82,12 +82,7 @@ function joinWithin(parts: readonly string[], length_max: number): string {
     if (length > share) break;
     remaining -= length;
   }
-  return parts.map((part) => truncate(part, share)).join('');
-}
-
-function truncate(text: string, length_max: number): string {
-  const mark = text.length > length_max ? TRUNCATION_MARK : '';
-  return clipText(text, length_max - mark.length) + mark;
+  return parts.map((part) => truncateText(part, share)).join('');
 }
 
 function stringProperty(value: unknown, name: string): string {
