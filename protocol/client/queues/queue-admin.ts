@@ -231,18 +231,22 @@ export function rethrowWithCount(error: unknown, count: number): never {
   throw new ConcordError(error.code, message, { definite: false, details: { ...error.details, count } });
 }
 
-/** Repeats `queue.clean` until it is complete, and returns the number of removed jobs. */
+/** Repeats `queue.clean` until it is complete, and returns the number of removed jobs. @throws ConcordError WRONG_STATE */
 export async function cleanInPages(
   fields: FieldsOf<'queue.clean'>,
   clean: (argument: ArgumentOf<'queue.clean'>) => Promise<ResultOf<'queue.clean'>>,
 ): Promise<number> {
-  for (let total = 0, cursor: number[] | undefined; ;) {
+  for (let total = 0, cursor: number[] | undefined, undated: number | undefined; ;) {
     const page = fromPairs(
       await clean(toPairs({ ...fields, cursor })).catch((error) => rethrowWithCount(error, total)),
     );
     total += page.count ?? 0;
-    if (page.cursor === undefined) return total;
+    undated ??= page.undated;
     ({ cursor } = page);
+    if (cursor !== undefined) continue;
+    if (undated === undefined) return total;
+    const message = `the purge kept the jobs whose creation time was not recorded, such as job ${undated}, and removed ${total} of the others: purge without an age, or select the state \`dead\` or \`completed\`. To record the time of new jobs, give them a name`;
+    throw new ConcordError('WRONG_STATE', message, { definite: total === 0, details: { id: undated, count: total } });
   }
 }
 

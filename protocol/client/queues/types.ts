@@ -670,7 +670,8 @@ export interface QueueAdmin<Job = unknown, Result = unknown> extends JobAdmin<Jo
         readonly state?: JobState;
         /**
          * Removes only jobs of at least this age, in milliseconds: since they ended for completed and dead jobs, and since
-         * `created_at` for others. A job whose `created_at` is null stays. Default: 0 (any age).
+         * `created_at` for others. If that is null for a selected job, the job stays, and the call fails with
+         * WRONG_STATE after it has removed the other jobs. Default: 0 (any age).
          */
         readonly older_than_ms?: number;
       },

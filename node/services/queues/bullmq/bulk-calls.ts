@@ -6,7 +6,15 @@ import type { BullMQJobState } from '../../../../protocol/schema/services/queues
 import { BULLMQ_SERVICE } from '../../../../protocol/schema/services/queues/bullmq.js';
 import { QUEUE_DEFAULTS } from '../../../../protocol/schema/services/queues/queue-settings.js';
 import { firstItems, hasBudget } from '../../../engine/entry-budget.js';
-import { encodeResult, type Instant, type OutcomeOf, type Position, type Rejection } from '../../../engine/service.js';
+import { RULES_V11 } from '../../../engine/rules.js';
+import {
+  encodeResult,
+  type Instant,
+  type OutcomeOf,
+  type Position,
+  type Rejection,
+  rejection,
+} from '../../../engine/service.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import type { BlockedKey } from '../../transactions/direct-keys.js';
 import { failJob } from '../consumers/settlement.js';
@@ -31,6 +39,8 @@ const CHANGED_JOBS_MAX = 64;
 const CLEAN_BATCH = 10_000;
 /** The work of reading one ancestor. The deepest flow leaves half of the default budget for removals. */
 const ANCESTOR_ROWS = 0.25;
+/** BullMQ passes a time instead of its `grace`, so a grace of 0 can arrive as an age of up to this many ms. */
+const ZERO_GRACE_MS = 100;
 /** A parent stays if its remaining children are in other queues. */
 const OBLITERATED_STATES = ['active', 'delayed', 'completed', 'waiting', 'prioritized', 'failed'] as const;
 
@@ -129,7 +139,7 @@ export class BulkCalls {
     id: number,
     action: BulkAction,
     state: BullMQJobState,
-    { before = 0, ids }: Fields,
+    { before = 0, age_ms = 0, ids }: Fields,
     at: Position,
   ): boolean | 'unfinished' | Rejection | BlockedKey {
     const jobs = this.#jobs;
@@ -141,7 +151,14 @@ export class BulkCalls {
     if (action === 'promote') return state === 'delayed' && this.#changes.promote(queue, id, at) === undefined;
     if (action !== 'obliterate' && !isFinished) {
       if (jobs.isLocked(queue, id, at) || jobs.isNextJobOfScheduler(queue, id, at)) return false;
-      if (action === 'clean' && this.#lastChangeOf(queue, id, state, at) > before) return false;
+      const changed = action === 'clean' ? this.#lastChangeOf(queue, id, state, at) : 0;
+      if (changed === undefined && age_ms > ZERO_GRACE_MS)
+        return rejection(
+          'WRONG_STATE',
+          `the age of the native job ${id} in queue ${queue} was not recorded: remove that job, or select jobs of any age`,
+          { queue, id },
+        );
+      if ((changed ?? 0) > before) return false;
     }
     return this.#purge([queue, id], ids === undefined, at);
   }
@@ -153,11 +170,16 @@ export class BulkCalls {
     return true;
   }
 
-  #lastChangeOf(queue: string, id: number, state: BullMQJobState, at: Instant): number {
+  /** Returns undefined for a native job whose times were not recorded. */
+  #lastChangeOf(queue: string, id: number, state: BullMQJobState, at: Instant): number | undefined {
     const { started, deliveries } = this.#jobs.historyOf(queue, id);
     const hasStarted =
       state !== 'prioritized' && deliveries > (this.#jobs.savedCountersOf(queue, id).retriedAfter ?? 0);
-    return hasStarted ? started : (this.#jobs.bodyOf(queue, id, at)?.timestamp ?? 0);
+    if (hasStarted && started > 0) return started;
+    if (at.rulesVersion < RULES_V11) return hasStarted ? 0 : (this.#jobs.bodyOf(queue, id, at)?.timestamp ?? 0);
+    return (
+      this.#jobs.bodyOf(queue, id, at)?.timestamp ?? (this.#lifecycle.events.timelineOf(queue, id).created || undefined)
+    );
   }
 
   /**

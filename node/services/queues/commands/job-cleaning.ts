@@ -3,6 +3,7 @@ import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { toPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import type { JobState } from '../../../../protocol/schema/services/queues/job-admin.js';
 import { withinBudget } from '../../../engine/entry-budget.js';
+import { RULES_V11 } from '../../../engine/rules.js';
 import { encodeResult, type OutcomeOf } from '../../../engine/service.js';
 import { STATE_MASKS, stateNameAt } from '../core/state-names.js';
 import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
@@ -27,12 +28,18 @@ export function cleanQueue(
     return isExpected ? removeJob(lifecycle, id, context) : rejectChange(lifecycle, 'remove', queue, id, at);
   }
   const [date = Math.max(0, at.date - older_than_ms), wall = Math.max(0, (at.wall ?? 0) - older_than_ms)] = cursor;
+  let undated: number | undefined;
+  const isDue = (candidate: number) => {
+    const isReached = isOld(lifecycle, queue, candidate, date, wall);
+    if (isReached === undefined && at.rulesVersion >= RULES_V11) undated ??= candidate;
+    return isReached === true;
+  };
   if (ids !== undefined) {
     const from = cursor[2] ?? 0;
-    const matches = (listed: number) => older_than_ms === 0 || isOld(lifecycle, queue, listed, date, wall);
+    const matches = (listed: number) => older_than_ms === 0 || isDue(listed);
     const [count, examined] = purgeListed(lifecycle, ids.slice(from), state, matches, context);
     const next = from + examined;
-    return encodeResult(toPairs({ count, cursor: next < ids.length ? [date, wall, next] : undefined }));
+    return encodeResult(toPairs({ count, undated, cursor: next < ids.length ? [date, wall, next] : undefined }));
   }
   if (state === 'completed') {
     const { count, hasMore } = lifecycle.retention.purgeCompleted(queue, date, at);
@@ -40,9 +47,8 @@ export function cleanQueue(
   }
   const end = cursor[2] ?? lifecycle.ids.last(queue) + 1;
   const stateMasks = [state ? STATE_MASKS[state] : DEFAULT_PURGE_MASK];
-  const matches = (candidate: number) => isOld(lifecycle, queue, candidate, date, wall);
-  const [count, next] = purgeSelection(lifecycle, queue, { end, stateMasks, matches }, at);
-  return encodeResult(toPairs({ count, cursor: next === 0 ? undefined : [date, wall, next] }));
+  const [count, next] = purgeSelection(lifecycle, queue, { end, stateMasks, matches: isDue }, at);
+  return encodeResult(toPairs({ count, undated, cursor: next === 0 ? undefined : [date, wall, next] }));
 }
 
 /** Removes those of the jobs that are in `state` and match, as far as the work budget allows. */
@@ -73,17 +79,18 @@ function purgeListed(
   return [removed.length, examined];
 }
 
+/** Returns undefined if the job's age was not recorded. */
 function isOld(
   { retention, events }: MessageLifecycle,
   queue: string,
   id: number,
   date: number,
   wall: number,
-): boolean {
+): boolean | undefined {
   const finished = retention.lists.get(queue, id);
   if (finished !== undefined) return finished.finishedAt <= date;
   const { created } = events.timelineOf(queue, id);
-  return created > 0 && created <= wall;
+  return created > 0 ? created <= wall : undefined;
 }
 
 function removeJob(

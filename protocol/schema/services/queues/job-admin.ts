@@ -203,9 +203,9 @@ export const JOB_ADMIN_SERVICE = {
           },
         ),
       ),
-      result: namedFields({ count: u53, state: jobState, cursor: CURSOR }),
+      result: namedFields({ count: u53, state: jobState, cursor: CURSOR, undated: id }),
       description:
-        'Removes one job in any state, or a page of jobs by their state and age. The age counts from the end of a completed or dead job, and from the creation of another job; a job whose creation time was not recorded stays. Result: `count`; with `id`, the `state` that the job had; and a `cursor` if the command must be repeated. Fails with `NOT_FOUND` if the job `id` is unknown, and with `WRONG_STATE` if that job is not in the given `state`.',
+        'Removes one job in any state, or a page of jobs by their state and age. The age counts from the end of a completed or dead job, and from the creation of another job; a job whose creation time was not recorded stays. Result: `count`; the ID of one such job as `undated`, from entry version 11 on; with `id`, the `state` that the job had; and a `cursor` if the command must be repeated. Fails with `NOT_FOUND` if the job `id` is unknown, and with `WRONG_STATE` if that job is not in the given `state`.',
       text({ id, state, older_than_ms, ids }, queue) {
         if (id !== undefined) return `${queuePrefix(queue)}job ${id} cancel --completed`;
         const flags = `${formatMsFlag('older-than', older_than_ms ?? 0)}${ids ? ' --match' : ''}`;

@@ -261,11 +261,12 @@ describe('a purge by age', () => {
     ]);
   });
 
-  it('keeps a job whose creation time was not recorded', () => {
+  it('keeps and reports a job whose creation time was not recorded', () => {
     const shard = createKeyedShard();
     shard.add();
     shard.replica.advance(1000);
-    expect(shard.clean({ older_than_ms: 1 }).count).to.equal(0);
+    expect(shard.clean({ older_than_ms: 1 })).to.deep.equal({ count: 0, undated: 1 });
+    expect(shard.clean({ older_than_ms: 1, ids: [1] })).to.deep.equal({ count: 0, undated: 1 });
   });
 
   it('skips the jobs that complete between its pages', () => {
