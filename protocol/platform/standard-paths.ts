@@ -7,6 +7,15 @@ export function isStandardInput(path: string): boolean {
   return STDIN_PATHS.has(path);
 }
 
+/** True for standard input and for a pipe such as `<(pg_dump)`. Such an input is empty if its writer has failed. */
+export function isPipedInput(path: string): boolean {
+  try {
+    return isStandardInput(path) || statSync(path).isFIFO();
+  } catch {
+    return false;
+  }
+}
+
 /** True for `-`, and for any path that leads to the same file, pipe or device as standard output. */
 export function isStandardOutput(path: string): boolean {
   if (path === '-' || path === '/dev/stdout' || path === '/dev/fd/1') return true;

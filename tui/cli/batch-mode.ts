@@ -3,17 +3,18 @@ import { once } from 'node:events';
 import type { FileMistake } from '../../protocol/config/yaml-file.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { errorReply } from '../commands/runtime/execute.js';
-import { renderText } from '../commands/runtime/render.js';
+import { renderJson, renderText } from '../commands/runtime/render.js';
 import { createPlace } from '../commands/runtime/suggestions.js';
 import { type GlobalOptions, resolveAddresses } from '../config/global-options.js';
 import type { ClusterHandle } from '../connection/cluster-handle.js';
+import { executeWithDeferredAck } from '../line-mode/deferred-acks.js';
 import { EXIT, exitCodeOf } from '../line-mode/exit-code.js';
 import { onInterrupt } from '../line-mode/line-mode.js';
 import { standardError, standardOutput } from '../line-mode/standard-streams.js';
 import { delay } from '../platform/control-flow.js';
 import type { CommandPlace } from '../syntax/advice.js';
 import { supportsColour, supportsUnicode } from '../terminal/environment.js';
-import type { BatchClock } from '../tools/batch/attempt.js';
+import type { BatchClock, StepExecutor } from '../tools/batch/attempt.js';
 import { type Batch, type BatchTarget, countSteps } from '../tools/batch/batch.js';
 import { BATCH_DEFAULTS, type BatchOptions } from '../tools/batch/options.js';
 import { readBatch } from '../tools/batch/read.js';
@@ -94,7 +95,20 @@ async function runOneBatch(batch: Batch, given: GlobalOptions): Promise<number> 
   const { interrupt, forceStop, stopListening } = listenForInterrupts();
   const sessions = createSessions(batch, target, { ...options, place });
   if (!options.json) await out.writeLine(formatBatchHeader(batch, describeTarget(target)));
-  let code: number;
+  let code: number = EXIT.ok;
+  const execute: StepExecutor = async (command, context, signal) => {
+    const { reply, finish } = await executeWithDeferredAck(command, context, signal);
+    if (finish === undefined) return reply;
+    let settling: Promise<void> | undefined;
+    const settle = async (isReported: boolean) => {
+      // The report has only the last run of a repeated or retried step, but a program needs every message.
+      const isOmitted = !isReported && options.json && !out.closed;
+      if (isOmitted) void stderr.writeLine(renderJson(reply));
+      const removalCode = await finish(isOmitted ? stderr : out, stderr);
+      code = Math.max(code, removalCode);
+    };
+    return { ...reply, settle: (isReported) => (settling ??= settle(isReported)) };
+  };
   try {
     await openSessions(sessions, target, interrupt);
     const totals = await runBatch(batch, {
@@ -106,6 +120,7 @@ async function runOneBatch(batch: Batch, given: GlobalOptions): Promise<number> 
         // Stop the batch if standard output is closed, because its remaining reports would be lost.
         return !out.closed && !(options.stopOnError && stepResult.outcome === 'missed');
       },
+      execute,
       clock: realClock,
       interrupt,
       forceStop,
@@ -115,7 +130,7 @@ async function runOneBatch(batch: Batch, given: GlobalOptions): Promise<number> 
         ? formatSummaryJson(createSyntheticReply(`run ${batch.file}`, totals.ms), roundTotals(totals))
         : formatBatchSummary(batch, totals, style),
     );
-    code = totals.code;
+    code = Math.max(code, totals.code);
   } finally {
     await sessions
       .close()

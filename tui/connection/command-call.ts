@@ -25,6 +25,9 @@ const WAIT_NOTICE_DELAY_MS = 250;
 /** The process IDs of the local nodes for whose replay a client has last waited. */
 const replayedProcesses = new WeakMap<Cluster, string>();
 
+/** Acknowledges the messages of a reply that was written, and otherwise returns them to their queue. */
+export type SettleMessages = (isWritten: boolean) => Promise<void>;
+
 export interface CommandContext {
   /** Resolves when the cluster is connected. @throws ConcordError if it cannot be reached or started */
   cluster(): Promise<Cluster>;
@@ -40,8 +43,8 @@ export interface CommandContext {
   readonly onMeter?: (text: string) => void;
   /** Prints lines of a result that arrives over time, in one write. Resolves with false if the output is closed. */
   readonly printLine?: (...lines: string[]) => Promise<boolean>;
-  /** Receives a function that adds the messages that a command has removed to their queue again. */
-  readonly onRemoved?: (restore: () => Promise<unknown>) => void;
+  /** If present, `dequeue` and `consume --auto-ack` leave their messages in flight, until their reply has been written. */
+  readonly deferAck?: (settle: SettleMessages) => void;
   /** Returns the Raft groups of a recorded cluster. Absent if the cluster is live. */
   readonly groups?: () => GroupDirectory;
   /** Returns the TUI's history as a recording file. Absent outside the TUI. */
@@ -241,8 +244,8 @@ export class CommandCall {
     return this.#command.flags.json === true ? undefined : this.#context.printLine;
   }
 
-  get onRemoved(): CommandContext['onRemoved'] {
-    return this.#context.onRemoved;
+  get deferAck(): CommandContext['deferAck'] {
+    return this.#context.deferAck;
   }
 
   /** Standard output for raw bytes; null if only replies may be written to it. */

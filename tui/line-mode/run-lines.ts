@@ -4,7 +4,7 @@ import type { TextDecodingError } from '../../protocol/util/text-decoding.js';
 import { getCommandDefinition, type ParsedCommand } from '../commands/parser/command-lookup.js';
 import { LineJoiner } from '../commands/parser/line-joiner.js';
 import { parseCommand, RAW_WITH_JSON_MESSAGE } from '../commands/parser/parse.js';
-import { errorReply, executeCommand } from '../commands/runtime/execute.js';
+import { errorReply } from '../commands/runtime/execute.js';
 import { renderJson, renderMetadata, renderRawText, renderText } from '../commands/runtime/render.js';
 import type { Reply } from '../commands/runtime/reply.js';
 import { isReplyOnlyCopy, rawValuesOf } from '../commands/runtime/reply-presentation.js';
@@ -15,6 +15,7 @@ import { formatTrace } from '../format/trace-lines.js';
 import { escapeHidden, renderRaw } from '../syntax/format-value.js';
 import { isBlankLine } from '../syntax/lexer.js';
 import { LONG_LINE_ADVICE } from '../syntax/limits.js';
+import { executeWithDeferredAck } from './deferred-acks.js';
 import { EXIT, exitCodeOf } from './exit-code.js';
 import type { OutputWriter } from './output-writer.js';
 
@@ -64,12 +65,8 @@ export async function runLines(options: LineModeOptions): Promise<number> {
     await replyOutput.writeLine(lines.map(escapeHidden).join('\n'));
     return !replyOutput.closed;
   };
-  let restoreMessages = (): Promise<unknown> => Promise.resolve();
   const context: CommandContext = {
     ...options.context,
-    onRemoved: (restore) => {
-      restoreMessages = restore;
-    },
     onProgress: (text) => void options.messageWriter.writeLine(escapeHidden(text)),
     ...(options.json ? {} : { printLine }),
     ...(options.showsMetadata ? { onMeter: createProgressLine(options.messageWriter) } : {}),
@@ -93,18 +90,15 @@ export async function runLines(options: LineModeOptions): Promise<number> {
       // This command writes binary data to stdout, so its reply and all later replies go to stderr.
       if (ownsOutput && !options.isTty) replyOutput = options.messageWriter;
       const [toRun, runContext] = ownsOutput ? withBinaryOutput(command, options, context) : [command, context];
-      const reply = 'word' in toRun ? await executeCommand(toRun, runContext, running.signal) : toRun;
+      const { reply, finish } =
+        'word' in toRun ? await executeWithDeferredAck(toRun, runContext, running.signal) : { reply: toRun };
       running = null;
       code = Math.max(code, exitCodeOf(reply));
       await printReply(reply, 'word' in command ? command : null, { ...options, out: replyOutput });
-      if (
-        'word' in command &&
-        (await rescueMessages(reply, command, restoreMessages, { ...options, out: replyOutput }))
-      )
-        code = Math.max(code, EXIT.failed);
+      const removalCode = (await finish?.(replyOutput, options.messageWriter)) ?? EXIT.ok;
+      code = Math.max(code, removalCode);
       if ('word' in command && command.word === 'exit') break;
-      if (options.out.closed || code === EXIT.interrupted || (options.stopOnError && exitCodeOf(reply) !== EXIT.ok))
-        break;
+      if (options.out.closed || code === EXIT.interrupted || (options.stopOnError && code !== EXIT.ok)) break;
     }
   } catch (error) {
     await options.messageWriter.writeLine(`cannot read the input: ${(error as Error).message}`);
@@ -197,29 +191,6 @@ async function printReply(reply: Reply, command: ParsedCommand | null, options: 
   }
   for (const note of reply.notes ?? []) await options.messageWriter.writeLine(escapeHidden(note));
   if (options.showsMetadata && !isJson) await options.messageWriter.writeLine(renderMetadata(reply));
-}
-
-/**
- * If a reply with messages that have left their queue was not written, repeats them on standard error. If that fails
- * too, calls `restore`, which adds their bodies to the end of the queue as new messages, without their options. Returns
- * true if there were such messages.
- */
-async function rescueMessages(
-  reply: Reply,
-  command: ParsedCommand,
-  restore: () => Promise<unknown>,
-  options: LineModeOptions,
-): Promise<boolean> {
-  const { out, messageWriter, json } = options;
-  if (!out.isLastWriteLost || !reply.ok || !isReplyOnlyCopy(command)) return false;
-  const bodies = rawValuesOf({ ...command, flags: { ...command.flags, raw: true } } as ParsedCommand, reply) ?? [];
-  if (bodies.length === 0) return false;
-  const problem = 'standard output cannot be written, and these messages have already left their queue';
-  const text = json || command.flags.json ? renderJson(reply) : renderRawText(bodies);
-  out.discardFailedText();
-  await messageWriter.write(`error: ${problem}:\n${text}\n`);
-  if (messageWriter.isLastWriteLost) await restore();
-  return true;
 }
 
 function printResult(reply: Reply, command: ParsedCommand, { out, isTty }: LineModeOptions): Promise<void> {

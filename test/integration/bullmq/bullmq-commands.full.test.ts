@@ -39,10 +39,10 @@ async function refuses(line: string, advice: string) {
 
 const warns = async (line: string, advice: string) => expect(String((await reply(line)).notes)).to.contain(advice);
 
-async function warnsOfReceipt(word: string, rest = '') {
+async function refusesReceipt(word: string, rest = '') {
   await app.take();
   const receipt = formatReceipt({ group: cluster.groupOf(queue), queue, id: await idOf('ready'), delivery: 1 });
-  await warns(`${word} ${receipt} ${rest}`, 'BullMQ worker');
+  await refuses(`${word} ${receipt} ${rest}`, 'BullMQ worker');
 }
 
 /** By command, and by action if the command has actions. */
@@ -66,12 +66,12 @@ const CHECKS: Record<string, () => Promise<unknown>> = {
     await refuses('produce $Q hex:00', 'JSON');
     await warns('produce $Q 1 --every 1h', 'upsertJobScheduler');
   },
-  consume: () => warns('consume $Q --auto-ack', '`peek`'),
-  ack: () => warnsOfReceipt('ack'),
-  nack: () => warnsOfReceipt('nack'),
-  extend: () => warnsOfReceipt('extend'),
-  reject: () => warnsOfReceipt('reject'),
-  throttle: () => warnsOfReceipt('throttle', '1s'),
+  consume: () => refuses('consume $Q --auto-ack', '`peek`'),
+  ack: () => refusesReceipt('ack'),
+  nack: () => refusesReceipt('nack'),
+  extend: () => refusesReceipt('extend'),
+  reject: () => refusesReceipt('reject'),
+  throttle: () => refusesReceipt('throttle', '1s'),
   peek: () => shows('peek $Q delayed', { key: 'later', body: DATA, failures: 1, reason: 'boom' }),
   dead: async () => shows('dead $Q', { body: DATA, failures: (await app.get('dead')).attemptsMade, reason: 'boom' }),
   completed: () => shows('completed $Q', { body: DATA, result: RESULT }),
@@ -217,11 +217,37 @@ describe('commands on a BullMQ queue', () => {
   });
 
   it('names the BullMQ queue for a bare name, until a native queue has that name', async () => {
-    for (const line of ['queue # pause', 'purge # --yes', 'redrive #', 'job # 1'])
+    for (const line of [
+      'queue # pause',
+      'purge # --yes',
+      'redrive #',
+      'job # 1',
+      'produce # 1',
+      'consume # --auto-ack',
+      'schedule # s 1 --every 1h',
+      'queue # set concurrency=1',
+      'flow {queue: "#", body: 1}',
+      'transaction {produce: [{queue: "#", body: 1}]}',
+    ])
       await refuses(line.replace('#', app.name), queue);
-    for (const line of ['dead #', 'produce # 1'])
-      expect(String((await reply(line.replace('#', app.name))).notes)).to.contain(queue);
-    await shows(`purge ${app.name} --yes`, { queue: app.name, count: 1 });
+    await warns(`dead ${app.name}`, queue);
+    await cluster.queue(app.name).produce(1);
+    await warns(`produce ${app.name} 1`, queue);
+    await shows(`purge ${app.name} --yes`, { queue: app.name, count: 2 });
+  });
+
+  it('cleans a native job by its creation time', async () => {
+    await cluster.queue(queue).produce(1, { priority: 9 });
+    expect(await app.queue.clean(HOUR_MS, 0, 'wait')).to.deep.equal([]);
+  });
+
+  it('fails to purge by age if a job has no recorded age, and keeps that job', async () => {
+    for (const name of [`undated-${app.name}`, `{bull}undated-${app.name}`]) {
+      await cluster.queue(name).produce(1);
+      for (const flag of ['', '--match 1'])
+        expect((await reply(`purge "${name}" --older-than 1h ${flag} --yes`)).error?.code).to.equal('WRONG_STATE');
+      await shows(`purge "${name}" --yes`, { count: 1 });
+    }
   });
 
   it('warns of a transaction that adds a native job', async () => {

@@ -149,7 +149,10 @@ describe('large jobs in the tools', function () {
   it('reads --file as JSON for a BullMQ job, and as bytes for a native job', async () => {
     const file = join(directory, 'rows.json');
     await writeFile(file, JSON.stringify([TEXT]));
-    for (const [queue, body] of Object.entries({ '"{bull}rows"': [TEXT], rows: Buffer.from(JSON.stringify([TEXT])) })) {
+    for (const [queue, body] of Object.entries({
+      '"{bull}rows"': [TEXT],
+      bytes: Buffer.from(JSON.stringify([TEXT])),
+    })) {
       const [added, updated] = [await run(`produce ${queue} --file "${file}"`), await run(`produce ${queue} 1`)];
       await run(`job-update ${queue} ${updated.id} --file "${file}"`);
       for (const { id } of [added, updated]) expectSame((await run(`job ${queue} ${id}`)).body, body);

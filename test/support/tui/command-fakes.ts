@@ -122,11 +122,17 @@ export class FakeCluster implements Cluster {
       { links: stub({ shards: this.groups.length - 1 }), watch() {} },
     );
     const consume = async (options: ConsumeOptions = {}) => {
-      const { n, wait_ms, visibility_ms } = options;
+      const { n, wait_ms, visibility_ms, signal } = options;
       const argument = [n, wait_ms, visibility_ms, false];
-      const receipt = await this.#respond({ name: 'queue.consume', argument, options: { queue } }, this.groupOf(queue));
+      const request = { name: 'queue.consume', argument, options: { queue, ...(signal && { signal }) } };
+      const receipt = await this.#respond(request, this.groupOf(queue));
       options.onReceipt?.(receipt);
-      return (receipt.value as [number][]).map(([id]) => ({ id }));
+      return (receipt.value as [number][]).map(([id]) => ({
+        id,
+        keepDuring: (transfer: Promise<void>) => transfer,
+        ack: () => this.command('queue.ack', [id]),
+        returnUnstarted: () => this.command('queue.return', [id]),
+      }));
     };
     return Object.assign(new QueueService(connection).handleFor<Job, unknown>(queue), { consume });
   }

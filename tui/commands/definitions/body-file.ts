@@ -1,6 +1,7 @@
 /** Reads a local file for use as a message body, or as the JSON argument of a command. */
 import { open } from 'node:fs/promises';
 import { ConcordError } from '../../../protocol/errors.js';
+import { isPipedInput } from '../../../protocol/platform/standard-paths.js';
 import { describeSystemError } from '../../../protocol/platform/system-error.js';
 import { JOB_CHUNK_SERVICE } from '../../../protocol/schema/services/queues/job-chunks.js';
 import { decodeText, TextDecodingError } from '../../../protocol/util/text-decoding.js';
@@ -23,6 +24,8 @@ export async function readBodyFile(path: string, call?: CommandCall): Promise<Bu
     throw new ConcordError('INVALID', `${path} cannot be read: ${describeSystemError(error)}`);
   }
   if (length === buffer.length) throw new ConcordError('TOO_BIG', `${path} exceeds ${BYTES_MAX >> 20} MiB`);
+  if (length === 0 && isPipedInput(path))
+    throw new ConcordError('INVALID', `nothing was done, because ${path} is empty: check the program that writes it`);
   if (call !== undefined) call.uploadBytes = length;
   return buffer.subarray(0, length);
 }

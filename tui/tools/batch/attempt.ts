@@ -66,6 +66,7 @@ export async function runWithRetries(
     // Never retry a write whose outcome is unknown, because it could take effect twice.
     if (isWrite && reply.error?.definite === false) return finish(null);
     if (signal.aborted || within_ms === null || remaining_ms() <= RETRY_INTERVAL_MS) return finish(null);
+    await reply.settle?.(false);
     await clock.sleep(RETRY_INTERVAL_MS, signal);
   }
 }

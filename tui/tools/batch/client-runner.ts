@@ -112,12 +112,14 @@ export class ClientRunner {
     const reason =
       attempted.failureReason ?? (difference === null ? this.#variables.capture(step, reply, lookup) : null);
     const outcome = difference === null && reason === null ? 'held' : iteration.signal.aborted ? 'stopped' : 'missed';
-    return this.#recordRun(
+    const canContinue = this.#recordRun(
       step,
       iteration,
       { outcome, reply, expected, difference, reason, lastRunAttempts },
       clock.now() - started,
     );
+    await reply.settle?.(!this.#tallyByStep.has(step));
+    return canContinue;
   }
 
   /** Runs a step that sends no command: `barrier`, `sleep` or `vanish`. */

@@ -14,6 +14,8 @@ export interface StepReply extends Reply {
   readonly resolvedLine?: string;
   /** Why the step fails although its command reported success. */
   readonly contradiction?: string;
+  /** Settles the messages that the command has received for removal. Only the first call has an effect. */
+  readonly settle?: (isReported: boolean) => Promise<void>;
 }
 
 export interface StepResult {

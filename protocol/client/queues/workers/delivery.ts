@@ -322,6 +322,10 @@ export class Delivery<Job> implements Message<Job> {
     await connection.request(target, 'queue.return', [receipts], undefined, ACK_POLICY).catch(() => {});
   }
 
+  returnUnstarted(): Promise<void> {
+    return Delivery.returnUnstarted(this.#context, [this]);
+  }
+
   children<Result>(options?: CallOptions, ...surplus: unknown[]): Promise<ChildJob<Result>[]> {
     return listChildren(this.#context.connection, this.target, this.id, withSurplus(options, surplus));
   }

@@ -71,7 +71,9 @@ function createQueueCluster(): FakeCluster {
   const bodies: unknown[] = [];
   return new FakeCluster({
     'queue.enqueue': (request: RecordedRequest) => bodies.push(bodyOf(request)),
-    'queue.dequeue': () => (bodies.length === 0 ? null : [1, encode(bodies.shift())]),
+    'queue.consume': () => bodies.slice(0, 1).map((body) => [1, encode(body), 1, 0]),
+    'queue.ack': () => bodies.shift(),
+    'queue.return': null,
     'queue.size': () => bodies.length,
     status: statusWithNodesDown(),
   });
@@ -319,7 +321,7 @@ describe('line mode', () => {
   });
 
   for (const flags of ['', '--raw', '--json'])
-    it(`prints the message of \`dequeue ${flags}\` to standard error if the pipe is closed`, async () => {
+    it(`keeps the message of \`dequeue ${flags}\` in its queue if the pipe is closed`, async () => {
       const cluster = createQueueCluster();
       const runIntoClosedPipe = () => {
         const write = (_chunk: Buffer, _encoding: string, done: (error: Error) => void) =>
@@ -329,7 +331,8 @@ describe('line mode', () => {
       await runLineMode(cluster, ['enqueue precious']);
       const { code, stderr } = await runIntoClosedPipe();
       expect(code).to.equal(EXIT.failed);
-      expect(stderr).to.contain('precious');
+      expect(stderr).to.contain('stay in their queue');
+      expect((await runLineMode(cluster, ['dequeue'])).stdout).to.equal('precious\n');
       expect((await runIntoClosedPipe()).stderr, 'the queue is empty').to.equal('');
     });
 
@@ -437,7 +440,7 @@ describe('line mode', () => {
     let interrupt = () => {};
     const cluster = new FakeCluster({
       'queue.size': 0,
-      'queue.dequeue': (request: RecordedRequest) => {
+      'queue.consume': (request: RecordedRequest) => {
         setImmediate(() => interrupt());
         return untilCancelled(request);
       },
@@ -470,7 +473,7 @@ describe('line mode', () => {
     let interrupt = () => {};
     const cluster = new FakeCluster({
       'queue.size': 0,
-      'queue.dequeue': (request: RecordedRequest) => {
+      'queue.consume': (request: RecordedRequest) => {
         setImmediate(() => interrupt());
         return untilCancelled(request);
       },

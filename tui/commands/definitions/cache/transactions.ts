@@ -15,7 +15,7 @@ import { findTransactionProblem } from '../../../../protocol/schema/transaction-
 import { outcomeOf } from '../../../connection/command-call.js';
 import { readJsonFile } from '../body-file.js';
 import { defineCommand } from '../define-command.js';
-import { PRODUCE_ADVICE, WORKER_ADVICE, warnOfBullMQ } from '../queues/bullmq-queues.js';
+import { checkNativeJobs, PRODUCE_ADVICE, refuseBullMQDeliveries } from '../queues/bullmq-queues.js';
 import { requireSameCluster } from '../queues/messages.js';
 import { omitUsualColumns } from '../screen-columns.js';
 
@@ -85,14 +85,13 @@ export const TRANSACTION_COMMANDS = {
       if (problem !== undefined) throwInvalid(problem);
       const cluster = await call.cluster();
       for (const { receipt } of acks) requireSameCluster(receipt, cluster);
-      await warnOfBullMQ(
+      await checkNativeJobs(
         jobs.map(([queue]) => queue),
         PRODUCE_ADVICE,
         call,
       );
-      await warnOfBullMQ(
+      await refuseBullMQDeliveries(
         deliveries.map(([queue]) => queue),
-        WORKER_ADVICE,
         call,
       );
       const response = await cluster

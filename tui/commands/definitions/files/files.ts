@@ -1,5 +1,6 @@
 /** CLI commands for replicated files, which can be uploaded to and downloaded from any node. */
-import { existsSync, statSync } from 'node:fs';
+import { once } from 'node:events';
+import { createReadStream, existsSync, statSync } from 'node:fs';
 import { basename, extname } from 'node:path';
 import type { Readable } from 'node:stream';
 import type {
@@ -11,7 +12,7 @@ import type {
   StoredFile,
 } from '../../../../protocol/client/types.js';
 import { ConcordError } from '../../../../protocol/errors.js';
-import { isStandardInput } from '../../../../protocol/platform/standard-paths.js';
+import { isPipedInput, isStandardInput } from '../../../../protocol/platform/standard-paths.js';
 import { type CommandCall, type CommandOutcome, runWithReceipt } from '../../../connection/command-call.js';
 import { formatSize } from '../../../format/format.js';
 import { tryOr } from '../../../platform/control-flow.js';
@@ -31,6 +32,7 @@ import {
 } from './folders/folder-flags.js';
 import { type FolderReport, isFolderReport } from './folders/folder-run.js';
 import { getFolder } from './folders/get-folder.js';
+import { toLocalError } from './folders/local-folder.js';
 import { putFolder } from './folders/put-folder.js';
 import { describeFolderLoss, removeFolder } from './folders/remove-folder.js';
 
@@ -107,7 +109,7 @@ export const FILE_COMMANDS = {
     effect: 'changes',
     returns: '{path, version, size, sha256, on, missing}',
     help: 'upload a local file to the cluster',
-    details: `The upload is atomic: readers never see a partial file. The previous version is kept: see \`versions\` and \`revert\`. To set a key, use \`write\` instead.\nTo upload from a pipe: \`pg_dump shop | concord put - backup/shop.sql\`\n\`on\`: the nodes that have the file.\n\`missing\`: the nodes that will fetch the file later.\n\`size\`: the file size in bytes.${FOLDER_DETAILS}`,
+    details: `The upload is atomic: readers never see a partial file. The previous version is kept: see \`versions\` and \`revert\`. To set a key, use \`write\` instead.\nTo upload from a pipe: \`pg_dump shop | concord put - backup/shop.sql\`. An empty pipe never replaces a file that has contents.\n\`on\`: the nodes that have the file.\n\`missing\`: the nodes that will fetch the file later.\n\`size\`: the file size in bytes.${FOLDER_DETAILS}`,
     examples: [
       'put logo.png img/logo.png',
       'put logo.png img/logo.png --if-version 3',
@@ -133,9 +135,17 @@ export const FILE_COMMANDS = {
         ...(flags.metadata === undefined ? {} : { metadata: flags.metadata as Record<string, string> }),
       };
       if (flags.recursive) return putFolder(local, path, options, call);
-      const outcome = await upload(local, call, async (source, transferOptions) =>
-        (await call.cluster()).files.put(path, source, { ...options, ...transferOptions }),
-      ).catch((error: unknown) => {
+      const outcome = await upload(local, call, async (source, transferOptions) => {
+        const { files } = await call.cluster();
+        const input = isPipedInput(local) ? await openPipe(source, local, call) : source;
+        if (input !== null) return await files.put(path, input, { ...options, ...transferOptions });
+        const guard = await requireNoContents(path, call);
+        return await files.put(path, Buffer.alloc(0), {
+          ...(ifVersion === undefined && guard),
+          ...options,
+          ...transferOptions,
+        });
+      }).catch((error: unknown) => {
         throw withWriteAdvice(error, local, path);
       });
       const warning = await warnIfEmptied(outcome.result, call);
@@ -413,7 +423,28 @@ async function upload(
   );
 }
 
-/** Returns a warning if an empty file has replaced a non-empty one, as after `false | concord put - f`, or null. */
+/** Waits for the first byte of a pipe. Returns null if the pipe ends without one. */
+async function openPipe(source: FileSource, local: string, call: CommandCall): Promise<Readable | null> {
+  const input = 'file' in source ? createReadStream(source.file) : (source as Readable);
+  const readable = once(input, 'readable').catch((error: unknown) => {
+    throw toLocalError(`cannot read ${local}`, error);
+  });
+  await call.awaitOrCancel(readable, true);
+  return input.readableLength > 0 ? input : null;
+}
+
+/** Returns the options of an ordinary `put` that fails if the file gets contents meanwhile. */
+async function requireNoContents(path: string, call: CommandCall): Promise<PutOptions> {
+  const stored = await (await call.cluster()).files.stat(path, call.callOptions(call.node));
+  if (stored === undefined) return { ifVersion: 0 };
+  if (stored.size === 0)
+    return { ifVersion: stored.version, contentType: '', metadata: {}, expire_ms: Number.POSITIVE_INFINITY };
+  throw new AdviceError('INVALID', `the input is empty, so ${path} (${formatSize(stored.size)}) was not replaced`, {
+    hint: 'Check the program that writes the input. To empty the file, upload an empty local file.',
+  });
+}
+
+/** Returns a warning if an empty file has replaced a non-empty one, or null. */
 async function warnIfEmptied({ path, version, size: bytes }: StoredFile, call: CommandCall): Promise<Text | null> {
   if (bytes > 0) return null;
   // The file is already stored, so an error in listing its versions must not fail the command.

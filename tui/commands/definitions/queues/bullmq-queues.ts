@@ -2,14 +2,21 @@
 
 import { type AdministeredQueue, administerQueue } from '../../../../protocol/client/admin/bullmq-admin.js';
 import { decodeJson, invertPriority } from '../../../../protocol/client/admin/bullmq-codec.js';
-import { isBullMQQueue } from '../../../../protocol/client/admin/bullmq-detection.js';
+import {
+  describeBullMQNames,
+  isBullMQQueue,
+  searchBullMQNames,
+} from '../../../../protocol/client/admin/bullmq-detection.js';
 import type { JobPart } from '../../../../protocol/client/queues/queue-inspector.js';
 import type { CallOptions, Cluster, JobInfo, QueueSettings } from '../../../../protocol/client/types.js';
 import { ConcordError } from '../../../../protocol/errors.js';
 import type { CommandCall } from '../../../connection/command-call.js';
 
 const CONCURRENT_READS = 16;
-export const WORKER_ADVICE =
+const REMEMBERED_NAMES_MAX = 1000;
+/** By client, the names that `checkNativeNames` has accepted, so that a script pays once per name. */
+const acceptedNames = new WeakMap<Cluster, Set<string>>();
+const WORKER_ADVICE =
   'only a BullMQ worker counts attempts and continues job schedulers. Use `peek` to read them, and `job` to change one';
 const NATIVE_JOB = "a native job runs after all of BullMQ's waiting jobs, unless its priority is 9";
 export const PRODUCE_ADVICE = `${NATIVE_JOB}. Prefer \`produce\``;
@@ -45,10 +52,49 @@ export async function openQueue(queue: string, call: CommandCall): Promise<Admin
   );
 }
 
-/** Warns if a native command is used on a BullMQ queue. Release 0.4.0 accepted such commands, so they still run. */
-export async function warnOfBullMQ(queues: Iterable<string>, advice: string, call: CommandCall): Promise<void> {
+/** Checks the queues to which a command adds native jobs, and warns of those that are BullMQ queues. */
+export async function checkNativeJobs(queues: Iterable<string>, advice: string, call: CommandCall): Promise<void> {
+  const names = new Set(queues);
+  await checkNativeNames(names, call);
+  for (const queue of names) if (await isBullMQ(queue, call)) call.notes.add(`${queue} is a BullMQ queue: ${advice}`);
+}
+
+/** A job that no BullMQ worker has fetched would end its scheduler. @throws ConcordError INVALID */
+export async function refuseBullMQDeliveries(queues: Iterable<string>, call: CommandCall): Promise<void> {
   for (const queue of new Set(queues))
-    if (await isBullMQ(queue, call)) call.notes.add(`${queue} is a BullMQ queue: ${advice}`);
+    if (await isBullMQ(queue, call))
+      throw new ConcordError('INVALID', `nothing was done, because ${queue} is a BullMQ queue: ${WORKER_ADVICE}`, {
+        details: { queue },
+      });
+}
+
+/** Returns the BullMQ queues that the name can mean. With `needsWorker`, also if its native queue exists without a worker. */
+export async function findBullMQNames(queue: string, needsWorker: boolean, call: CommandCall): Promise<string[]> {
+  try {
+    const options = { ...call.callOptions(undefined), timeout_ms: call.timeout_ms };
+    return await searchBullMQNames(await call.cluster(), queue, options, needsWorker);
+  } catch (error) {
+    if (error instanceof ConcordError) return [];
+    throw error;
+  }
+}
+
+export const wrongQueueName = (queue: string, names: readonly string[]) =>
+  new ConcordError('INVALID', `nothing was done: ${describeBullMQNames(queue, names)}`, { details: { queue } });
+
+/** @throws ConcordError INVALID if the command would create a native queue such as `mail` beside `{bull}mail` */
+export async function checkNativeNames(queues: Iterable<string>, call: CommandCall): Promise<void> {
+  const accepted = acceptedNames.getOrInsertComputed(await call.cluster(), () => new Set());
+  for (const queue of queues) {
+    if (accepted.has(queue)) continue;
+    const names = await findBullMQNames(queue, true, call);
+    if (names.length > 0) {
+      if ((await findBullMQNames(queue, false, call)).length > 0) throw wrongQueueName(queue, names);
+      call.notes.add(describeBullMQNames(queue, names));
+    }
+    if (accepted.size === REMEMBERED_NAMES_MAX) accepted.clear();
+    accepted.add(queue);
+  }
 }
 
 export function noteBullMQPriority(priority: number, call: CommandCall): void {

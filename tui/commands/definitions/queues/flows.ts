@@ -13,7 +13,7 @@ import { pluralize } from '../../../format/format.js';
 import { readJsonFile } from '../body-file.js';
 import { defineCommand } from '../define-command.js';
 import { omitUsualColumns } from '../screen-columns.js';
-import { FLOW_ADVICE, findResultDecoder, warnOfBullMQ } from './bullmq-queues.js';
+import { checkNativeJobs, FLOW_ADVICE, findResultDecoder } from './bullmq-queues.js';
 import { sizeColumn, sizeHelp } from './chunked-values.js';
 import { findJobId, JOB_ID_ARGUMENT, JOB_SELECTION_FLAGS } from './job-selection.js';
 
@@ -51,7 +51,7 @@ export const FLOW_COMMANDS = {
         throw new ConcordError('USAGE', 'missing the flow: pass it as JSON, or name a JSON file with --file');
       // The library validates the flow.
       const root = (file === undefined ? flow : await readJsonFile(file, call)) as FlowJob;
-      await warnOfBullMQ(listFlowQueues(root), FLOW_ADVICE, call);
+      await checkNativeJobs(listFlowQueues(root), FLOW_ADVICE, call);
       const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) => cluster.flow(root, options));
       return toOutcome(toFlowRows(entry, null));
     },

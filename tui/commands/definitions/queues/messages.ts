@@ -14,6 +14,7 @@ import {
 import { POSITIONAL_OPTIONS } from '../../../../protocol/client/queues/produce.js';
 import { RemoteQueueAdmin } from '../../../../protocol/client/queues/queue-admin.js';
 import { isLateAck, toAckError } from '../../../../protocol/client/queues/workers/ack-batcher.js';
+import type { Delivery } from '../../../../protocol/client/queues/workers/delivery.js';
 import type { DeliveryKey } from '../../../../protocol/client/queues/workers/in-flight-messages.js';
 import { ack, type Settlement } from '../../../../protocol/client/queues/workers/settlements.js';
 import { problemOf } from '../../../../protocol/client/session/calls/call-errors.js';
@@ -34,17 +35,23 @@ import type { ResultOf } from '../../../../protocol/schema/operations.js';
 import { type DeliveryReceipt, deliveryCountOf, formatReceipt } from '../../../../protocol/schema/receipt.js';
 import type { AddressedJob } from '../../../../protocol/schema/services/queues/jobs.js';
 import { JOB_DELIVERY } from '../../../../protocol/schema/services/queues/queue-fields.js';
-import { type CommandCall, type CommandOutcome, outcomeOf, runWithReceipt } from '../../../connection/command-call.js';
+import {
+  type CommandCall,
+  type CommandOutcome,
+  outcomeOf,
+  runWithReceipt,
+  type SettleMessages,
+} from '../../../connection/command-call.js';
 import type { MessageArgument } from '../../../syntax/command-spec.js';
 import {
+  checkNativeJobs,
   isBullMQ,
   noteBullMQPriority,
   openQueue,
   PRODUCE_ADVICE,
   readListedJobs,
+  refuseBullMQDeliveries,
   SCHEDULER_ADVICE,
-  WORKER_ADVICE,
-  warnOfBullMQ,
 } from './bullmq-queues.js';
 import { sizeColumn } from './chunked-values.js';
 import { JOB_FLAGS, type JobFlags, toJobOptions } from './job-flags.js';
@@ -71,7 +78,7 @@ export async function produceMessage(
 ) {
   if (!hasOnlyOptions(encodeJobOptions(job), POSITIONAL_OPTIONS) && every_ms > 0)
     throw new ConcordError('USAGE', '--every can be combined only with --delay, --priority, --expire and --dedup');
-  if (every_ms > 0) await warnOfBullMQ([queue], SCHEDULER_ADVICE, call);
+  if (every_ms > 0) await checkNativeJobs([queue], SCHEDULER_ADVICE, call);
   const isBullMQJob = every_ms === 0 && (await isBullMQ(queue, call));
   if (isBullMQJob && job.priority !== undefined) noteBullMQPriority(job.priority, call);
   const [storedBody, jobOptions] = isBullMQJob ? encodeBullMQJob(body, job, Date.now()) : [body, job];
@@ -104,13 +111,17 @@ export async function receiveMessages(
     cluster
       .queue(queue)
       .consume({ ...call.callOptions(call.node), n, wait_ms, visibility_ms: visibility, onError, onReceipt });
-  const toResult = (response: CallResponse, bodyById: ReadonlyMap<number, unknown>) => {
-    if (mode !== 'consume') call.onRemoved?.(() => cluster.queue(queue).produceMany([...bodyById.values()]));
-    return { receipt: response, bodyById };
-  };
+  const toResult = (response: CallResponse, bodyById: ReadonlyMap<number, unknown>) => ({
+    receipt: response,
+    bodyById,
+  });
   let messages: { readonly id: number; readonly body: unknown }[];
   if (mode === 'consume') messages = await consume(wait);
-  else {
+  else if (call.deferAck !== undefined) {
+    const deliveries = (await consume(wait)) as Delivery<unknown>[];
+    if (deliveries.length > 0) call.deferAck(holdMessages(deliveries));
+    messages = deliveries;
+  } else {
     const options = { ...call.callOptions(call.node, wait), queue, onError };
     try {
       const toBodies = (list: readonly (readonly [id: number, body: Buffer, ...unknown[]])[]) =>
@@ -134,13 +145,23 @@ export async function receiveMessages(
   return toResult(receipt, bodyById);
 }
 
+/** Extends the deliveries until they are settled, because a slow reader can block the output for any time. */
+function holdMessages(deliveries: readonly Delivery<unknown>[]): SettleMessages {
+  const { promise, resolve } = Promise.withResolvers<void>();
+  for (const delivery of deliveries) void delivery.keepDuring(promise, 0);
+  return async (isWritten) => {
+    resolve();
+    await Promise.all(deliveries.map((delivery) => (isWritten ? delivery.ack() : delivery.returnUnstarted())));
+  };
+}
+
 export async function consumeMessages(queue: string, flags: ConsumeFlags, call: CommandCall) {
   if (flags['auto-ack'] && flags.visibility !== undefined)
     throw new ConcordError(
       'USAGE',
-      '--visibility cannot be combined with --auto-ack, which never redelivers a message',
+      '--visibility cannot be combined with --auto-ack, which acknowledges each message itself',
     );
-  await warnOfBullMQ([queue], WORKER_ADVICE, call);
+  await refuseBullMQDeliveries([queue], call);
   const receiving = receiveMessages(queue, flags['auto-ack'] ? 'auto-ack' : 'consume', flags, call);
   const { receipt, bodyById } = await call.withWaitNotice(
     `waiting for a message in ${queue}`,
@@ -189,8 +210,8 @@ export async function acknowledge(
   }
   if (produce !== undefined && queues.size > 1)
     throw new ConcordError('USAGE', 'with --produce, all receipts must belong to the same queue');
-  await warnOfBullMQ(queues.keys(), WORKER_ADVICE, call);
-  if (produce !== undefined) await warnOfBullMQ([produce.queue], PRODUCE_ADVICE, call);
+  await refuseBullMQDeliveries(queues.keys(), call);
+  if (produce !== undefined) await checkNativeJobs([produce.queue], PRODUCE_ADVICE, call);
   const notes: string[] = [];
   const rows: { receipt: string; late: boolean }[] = [];
   const errors: ConcordError[] = [];
@@ -234,7 +255,7 @@ export async function changeDelivery(
 ) {
   const { queue, id } = delivery;
   requireSameCluster(delivery, await call.cluster());
-  await warnOfBullMQ([queue], WORKER_ADVICE, call);
+  await refuseBullMQDeliveries([queue], call);
   const { receipt, result } = await send(change([id, delivery.delivery]), queue, call);
   const { state, again_ms } = typeof result === 'number' ? { state: 'taken', again_ms: result } : result;
   return outcomeOf(receipt, { id, state, until: state === 'dead' ? null : again_ms });

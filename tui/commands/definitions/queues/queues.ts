@@ -14,6 +14,7 @@ import { readBodyFile, readJobFile } from '../body-file.js';
 import { defineCommand } from '../define-command.js';
 import { flagsOf, toOptions } from '../param-flags.js';
 import { PARTIAL_HELP } from '../partial-results.js';
+import { checkNativeNames } from './bullmq-queues.js';
 import { sizeHelp } from './chunked-values.js';
 import { JOB_FLAGS, toJobOptions } from './job-flags.js';
 import { FIRST_PAGE_JOBS, JOB_COUNT_ARGUMENT, LISTING_FLAGS, MATCH_FLAG, QUEUE_ARGUMENT } from './job-selection.js';
@@ -79,6 +80,7 @@ export const QUEUE_COMMANDS = {
       'enqueue takes one value. To use a queue other than `default`: produce jobs 5. Quote a string that contains spaces: enqueue "hello world"',
     format: 'record',
     async run({ arguments: { x }, flags }, call) {
+      await checkNativeNames([DEFAULT_QUEUE], call);
       const body = flags.file === undefined ? x : await readBodyFile(flags.file, call);
       const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
         cluster.queue().enqueue(body, options),
@@ -101,8 +103,7 @@ export const QUEUE_COMMANDS = {
     tooManyArgumentsMessage: 'dequeue reads only the queue `default`. For another queue: `consume jobs --auto-ack`',
     format: 'value',
     async run({ flags: { wait = 0 } }, call) {
-      // The notice must not appear while the CLI is still connecting.
-      await call.cluster();
+      await checkNativeNames([DEFAULT_QUEUE], call);
       const receiving = receiveMessages(DEFAULT_QUEUE, 'dequeue', { wait }, call);
       const { receipt, bodyById } = await call.withWaitNotice('waiting for a message', wait, receiving);
       const [body] = bodyById.values();
@@ -185,7 +186,7 @@ export const QUEUE_COMMANDS = {
       {
         name: 'auto-ack',
         kind: 'switch',
-        help: 'acknowledge each message on delivery, so that it is never redelivered',
+        help: 'acknowledge each message once it has been printed',
       },
     ],
     supportsFence: true,
@@ -402,7 +403,7 @@ export const QUEUE_COMMANDS = {
       {
         name: 'older-than',
         kind: 'span',
-        help: 'delete only jobs that ended this long ago, or for unfinished jobs with a recorded creation time, were produced this long ago (default: any age)',
+        help: 'delete only jobs that ended this long ago, or for unfinished jobs, were produced this long ago; fails if the age of a job is not recorded (default: any age)',
       },
       MATCH_FLAG,
     ],

@@ -9,7 +9,7 @@ import { formatDuration } from '../../../format/format.js';
 import { readBodyFile } from '../body-file.js';
 import { defineCommand } from '../define-command.js';
 import { omitUsualColumns } from '../screen-columns.js';
-import { openQueue, SCHEDULER_ADVICE, warnOfBullMQ } from './bullmq-queues.js';
+import { checkNativeJobs, openQueue, SCHEDULER_ADVICE } from './bullmq-queues.js';
 import { QUEUE_ARGUMENT } from './job-selection.js';
 
 const SCHEDULE_ARGUMENT = {
@@ -122,7 +122,7 @@ export const SCHEDULE_COMMANDS = {
           'INVALID',
           'specify exactly one of --cron and --every; the interval must be greater than 0',
         );
-      await warnOfBullMQ([queue], SCHEDULER_ADVICE, call);
+      await checkNativeJobs([queue], SCHEDULER_ADVICE, call);
       const value = file === undefined ? body : await readBodyFile(file);
       const timing = {
         ...(cron === undefined ? {} : { cron }),

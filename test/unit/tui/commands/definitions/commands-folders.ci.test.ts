@@ -92,19 +92,40 @@ describe('CLI folder commands', function () {
         expect((await run(`put $/site site --recursive ${flags}`)).result).to.include({ files: Number(isStored) });
       });
 
-    it('succeeds and reports links, special files, empty directories and modes', async () => {
-      write('site/run', 'other/secret');
+    it('succeeds and reports empty directories and modes', async () => {
+      write('site/run');
       fs.chmodSync(local('site/run'), 0o755);
       fs.mkdirSync(local('site/empty'));
-      fs.symlinkSync(local('other'), local('site/link'));
-      execFileSync('mkfifo', [local('site/pipe')]);
       const reply = await run('put $/site / --recursive');
       expect([exitCodeOf(reply), listStored()]).to.deep.equal([0, ['run']]);
       expect(reply.notes).to.have.members([
         'file modes are not stored, so 1 file will not be executable after `get`',
-        'omitted link: a symbolic link',
-        'omitted pipe: a special file',
         'omitted empty/: an empty directory',
+      ]);
+    });
+
+    it('stores links to its own files, and fails for other links and special files after the rest', async () => {
+      write('site/dir/a', 'site-old/secret');
+      execFileSync('mkfifo', [local('site/pipe')]);
+      const stored = { link: 'dir/a', chain: 'link', 'dir/up': '../link', absolute: local('site/dir/a') };
+      const failed = {
+        out: '../site-old/secret',
+        via: 'out',
+        folder: 'dir',
+        self: '.',
+        dangling: 'none',
+        loop: 'loop',
+        fifo: 'pipe',
+        device: '/dev/null',
+      };
+      for (const [name, target] of Object.entries({ ...stored, ...failed }))
+        fs.symlinkSync(target, local(`site/${name}`));
+      fs.symlinkSync('site', local('current'));
+      const reply = await run('put $/current / --recursive');
+      expect([exitCodeOf(reply), listStored()]).to.deep.equal([1, [...Object.keys(stored), 'dir/a'].sort()]);
+      expect(reply.notes?.map((note) => /^failed (\w+)/.exec(note)?.[1])).to.have.members([
+        ...Object.keys(failed),
+        'pipe',
       ]);
     });
 
@@ -122,7 +143,7 @@ describe('CLI folder commands', function () {
 
     it('only counts the omissions beyond its limit', async () => {
       write('site/a');
-      for (let i = 0; i < LISTED_PROBLEMS_MAX + 2; i++) fs.symlinkSync('a', local(`site/${i}`));
+      for (let i = 0; i < LISTED_PROBLEMS_MAX + 2; i++) fs.mkdirSync(local(`site/${i}`));
       const { notes = [] } = await run('put $/site site --recursive');
       expect([notes.length, notes.at(-1)]).to.deep.equal([LISTED_PROBLEMS_MAX + 1, 'omitted: 2 more']);
     });

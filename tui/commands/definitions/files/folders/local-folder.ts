@@ -1,8 +1,8 @@
-/** Reads a local directory for a transfer. Below the directory itself, no symbolic link is followed. */
+/** Reads a local directory for a transfer. No symbolic link is followed out of the directory. */
 import { isUtf8 } from 'node:buffer';
 import { createHash } from 'node:crypto';
 import { createReadStream, type Dirent, type Stats } from 'node:fs';
-import { lstat, readdir } from 'node:fs/promises';
+import { lstat, readdir, realpath } from 'node:fs/promises';
 import { ConcordError } from '../../../../../protocol/errors.js';
 import { describeSystemError } from '../../../../../protocol/platform/system-error.js';
 import { FILE_SERVICE } from '../../../../../protocol/schema/services/files.js';
@@ -23,7 +23,7 @@ export interface FileContent {
 /** Unlike `path.join`, keeps `link/..`, which only the file system can resolve. */
 export const joinLocal = (directory: string, path: string) => `${directory.replace(/\/+$/, '')}/${path}`;
 
-/** Returns the regular files, with paths relative to `root`, and reports all other entries to `run`. */
+/** Returns the entries other than directories, with paths relative to `root`, and reports omissions to `run`. */
 export async function scanDirectory(root: string, run: FolderRun): Promise<{ readonly path: string }[]> {
   const files: { path: string }[] = [];
   const pending = [''];
@@ -44,8 +44,7 @@ export async function scanDirectory(root: string, run: FolderRun): Promise<{ rea
     if (entries.length === 0) run.omit(directory || '.', 'an empty directory');
     for (const entry of entries) {
       const path = `${directory}${entry.name}`;
-      if (!entry.isFile() && !entry.isDirectory()) run.omit(path, describeKind(entry));
-      else if (!isUtf8(entry.name)) run.fail(path, 'BAD_PATH', 'the name is not valid UTF-8');
+      if (!isUtf8(entry.name)) run.fail(path, 'BAD_PATH', 'the name is not valid UTF-8');
       else if (entry.isDirectory()) pending.push(`${path}/`);
       else if (parseTempName(String(entry.name))) run.omit(path, 'a temporary file of an unfinished `get`');
       else files.push({ path });
@@ -59,6 +58,26 @@ export async function scanDirectory(root: string, run: FolderRun): Promise<{ rea
   return files;
 }
 
+/** Returns the regular file in `root` that `entry` is or links to. @throws ConcordError LOCAL_FILE */
+export async function resolveFile(root: string, entry: string): Promise<{ file: string; stats: Stats }> {
+  try {
+    const [directory, file] = await Promise.all([realpath(root), realpath(entry)]);
+    if (!file.startsWith(joinLocal(directory, '')))
+      throw new ConcordError(
+        'LOCAL_FILE',
+        `${entry} links to no file inside ${root}: replace it with a copy, or remove it`,
+      );
+    const stats = await lstat(file);
+    if (stats.isFile()) return { file, stats };
+    throw new ConcordError(
+      'LOCAL_FILE',
+      `${entry} is or links to ${describeKind(stats)}: only regular files can be stored`,
+    );
+  } catch (error) {
+    throw toLocalError(`cannot read local file ${entry}`, error);
+  }
+}
+
 export function hasVanished(file: string): Promise<boolean> {
   return lstat(file).then(
     () => false,
@@ -66,7 +85,7 @@ export function hasVanished(file: string): Promise<boolean> {
   );
 }
 
-export function describeKind(entry: Dirent<Buffer> | Stats): string {
+export function describeKind(entry: Stats): string {
   if (entry.isSymbolicLink()) return 'a symbolic link';
   if (entry.isDirectory()) return 'a directory';
   return entry.isFile() ? 'a file' : 'a special file';

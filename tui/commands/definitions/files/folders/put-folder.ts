@@ -1,5 +1,4 @@
 /** Implements `put --recursive`. */
-import { lstat } from 'node:fs/promises';
 import { isDeepStrictEqual } from 'node:util';
 import type { CallOptions, Files, PutOptions } from '../../../../../protocol/client/types.js';
 import { ConcordError } from '../../../../../protocol/errors.js';
@@ -7,13 +6,12 @@ import type { CommandCall, CommandOutcome } from '../../../../connection/command
 import { pluralize } from '../../../../format/format.js';
 import { type FolderReport, FolderRun } from './folder-run.js';
 import {
-  describeKind,
   type FileContent,
   hasContent,
   hasVanished,
   joinLocal,
+  resolveFile,
   scanDirectory,
-  toLocalError,
   VANISHED,
 } from './local-folder.js';
 import { matchPathForms } from './path-forms.js';
@@ -41,14 +39,10 @@ export function putFolder(
       (name, directory) => name.normalize(isComposed(prefix + directory) ? 'NFC' : 'NFD'),
     );
     let executableCount = 0;
-    const upload = async (name: string, file: string) => {
+    const upload = async (name: string, entry: string) => {
       const storedName = toStoredName(name);
       const path = prefix + storedName;
-      const stats = await lstat(file).catch((error: unknown) => {
-        throw toLocalError(`cannot read local file ${file}`, error);
-      });
-      // The scan can be long ago.
-      if (!stats.isFile()) return run.omit(name, describeKind(stats));
+      const { file, stats } = await resolveFile(local, entry);
       if (stats.mode & EXECUTABLE_BITS) executableCount++;
       const stored = storedFiles.get(storedName);
       const isEqual = stored !== undefined && (await hasContent(file, stats, stored, run));
