@@ -54,7 +54,8 @@ export class RowPacker {
 
   /** Returns the packed rows in their own ArrayBuffer, and resets the packer. */
   take(): Buffer {
-    const taken = this.#packed.subarray(0, this.#length);
+    // A transfer of the shared empty buffer would detach it for all packers.
+    const taken = this.#packed === EMPTY ? Buffer.alloc(0) : this.#packed.subarray(0, this.#length);
     this.#packed = EMPTY;
     this.#length = 0;
     return taken;
