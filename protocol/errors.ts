@@ -238,7 +238,7 @@ export const CODES = {
   WRONG_STATE: defineCode(
     true,
     'The job is not in the state that this operation requires. `details.state` is its current state.',
-    'Only a dead job can be retried, and only a delayed job can be promoted or rescheduled.',
+    'Check the state that the message names. For example, only a dead job can be retried, and only a delayed one promoted.',
   ),
   KEY_TAKEN: defineCode(
     true,

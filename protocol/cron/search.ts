@@ -18,7 +18,7 @@ const NEVER = Number.POSITIVE_INFINITY;
 export function nextCronTime(expression: string, timezone: string, wall_ms: number): number | null {
   const start = toZonedTime((Math.floor(wall_ms / SECOND_MS) + 1) * SECOND_MS, timezone);
   const run = isSingleDate(expression)
-    ? parseSingleDate(expression, start.timeZoneId)
+    ? roundForZone(parseSingleDate(expression, start.timeZoneId), timezone)
     : findNextRun(getSearchPattern(expression, new Date(wall_ms).getUTCFullYear()), start);
   return run > wall_ms && run !== NEVER ? run : null;
 }
@@ -30,6 +30,11 @@ function parseSingleDate(expression: string, timezone: string): number {
   const { text, hasOffset } = iso;
   return (hasOffset ? Temporal.Instant.from(text) : Temporal.ZonedDateTime.from(`${text}[${timezone}]`))
     .epochMilliseconds;
+}
+
+/** In a named zone, stored schedules have run at the whole second. A later time would repeat such a run. */
+function roundForZone(run: number, timezone: string): number {
+  return /^[a-z]/i.test(timezone) ? Math.floor(run / SECOND_MS) * SECOND_MS : run;
 }
 
 /**

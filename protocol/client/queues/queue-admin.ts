@@ -245,9 +245,14 @@ export async function cleanInPages(
     ({ cursor } = page);
     if (cursor !== undefined) continue;
     if (undated === undefined) return total;
-    const message = `the purge kept the jobs whose creation time was not recorded, such as job ${undated}, and removed ${total} of the others: purge without an age, or select the state \`dead\` or \`completed\`. To record the time of new jobs, give them a name`;
-    throw new ConcordError('WRONG_STATE', message, { definite: total === 0, details: { id: undated, count: total } });
+    throw undatedJobError(undated, total);
   }
+}
+
+/** A purge by age has kept job `id`, and has removed `count` other jobs. */
+export function undatedJobError(id: number, count: number): ConcordError {
+  const message = `the purge kept the jobs whose creation time was not recorded, such as job ${id}, and removed ${count} of the others: purge without an age, or select the state \`dead\` or \`completed\`. To record the time of new jobs, give them a name`;
+  return new ConcordError('WRONG_STATE', message, { definite: count === 0, details: { id, count } });
 }
 
 /** Follows the cursor of a bulk removal, and returns the number of removed jobs. */

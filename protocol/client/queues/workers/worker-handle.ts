@@ -59,9 +59,9 @@ export function startWorker(create: () => ControlledWorker): WorkerHandle {
       worker.resume();
     },
     close(...args) {
+      if (isEmitter(this)) return worker.close(undefined);
       // A direct call with BullMQ's `force`, or with a duration that is no exit code, expects another drain time.
-      const isDrainTime =
-        (Object.is(args[0], true) || (typeof args[0] === 'number' && args[0] > EXIT_CODE_MAX)) && !isEmitter(this);
+      const isDrainTime = Object.is(args[0], true) || (typeof args[0] === 'number' && args[0] > EXIT_CODE_MAX);
       const [options, ...surplus] = isDrainTime ? args : withoutEvent(args);
       return worker.close(withSurplus(options, surplus));
     },

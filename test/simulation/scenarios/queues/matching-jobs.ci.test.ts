@@ -71,6 +71,17 @@ describe('--match', () => {
     expect([await idsOf('dead $Q'), await idsOf('dead $Q --match timeout')]).to.deep.equal([[2, 4], [4]]);
   });
 
+  it('purges all old matching jobs before it fails for one whose age is unknown', async () => {
+    await run(mail.settings({ keep_ms: 0 }));
+    await run(mail.produce(ADA));
+    await run(mail.produceMany(Array(600).fill(ADA), { jobName: 'dated' }));
+    await cluster.advance(2000);
+    const code = await run(
+      runForErrorCode(createCommandContext(client), `purge ${name} --match ${ADA} --older-than 1s --yes`),
+    );
+    expect([code, await run(mail.size())]).to.deep.equal(['WRONG_STATE', 1]);
+  });
+
   it('notes that a purge has found no jobs to search, but not that none has matched', async () => {
     const notesOfPurge = async () => String((await reply(`purge $Q --match ${ADA} --yes`)).notes);
     expect(await notesOfPurge()).to.contain(`queue ${name} has no jobs to search`);

@@ -1,6 +1,7 @@
 /** Tests the accepted cron syntax, time zones and daylight-saving changes. */
 import { expect } from 'chai';
 import { findScheduleProblem } from '../../../../protocol/cron/dialect.js';
+import { nextCronTime } from '../../../../protocol/cron/search.js';
 import { previewCronRuns } from '../../../../tui/commands/definitions/queues/next-runs.js';
 
 /** The current time for all tests, which falls on a Monday. */
@@ -106,6 +107,12 @@ describe('a schedule that release 0.10.0 has stored', () => {
     const zones = { JST: '+09', bst: '+06', 'SystemV/PST8': '-08', 'SystemV/EST5EDT': '-04', 'SystemV/AST4ADT': '-03' };
     for (const [zone, offset] of Object.entries(zones))
       expect(previewCronRuns('0 3 1 7 *', zone, NOW_MS)[0]).to.equal(`2027-07-01T03:00:00${offset}:00`);
+  });
+
+  it('does not repeat a single run with milliseconds, which only a named zone drops', () => {
+    const run = Date.parse('2037-01-02T08:00:00Z');
+    const next = (zone: string) => nextCronTime('2037-01-02T08:00:00.537Z', zone, run);
+    expect(['Europe/Berlin', 'UTC', '', '+01:00'].map(next)).to.deep.equal([null, null, run + 537, run + 537]);
   });
 
   it('keeps the time of a single run whose date is not in the ISO format', () => {

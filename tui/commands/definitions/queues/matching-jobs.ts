@@ -3,7 +3,12 @@ import { BullMQAdmin, type PurgeRequest, purgedStates } from '../../../../protoc
 import { decodeBullMQJob } from '../../../../protocol/client/admin/bullmq-codec.js';
 import { unlessCode } from '../../../../protocol/client/admin/bullmq-detection.js';
 import { decodeJob } from '../../../../protocol/client/queues/job-admin.js';
-import { cleanInPages, RemoteQueueAdmin, rethrowWithCount } from '../../../../protocol/client/queues/queue-admin.js';
+import {
+  cleanInPages,
+  RemoteQueueAdmin,
+  rethrowWithCount,
+  undatedJobError,
+} from '../../../../protocol/client/queues/queue-admin.js';
 import type { JobRow } from '../../../../protocol/client/queues/queue-inspector.js';
 import type { CallOptions, JobInfo } from '../../../../protocol/client/types.js';
 import { decodeBody } from '../../../../protocol/encoding/body-value.js';
@@ -136,18 +141,25 @@ export async function purgeMatching(queue: string, match: string, request: Purge
   // A parent, or an earlier job, has the lower ID.
   const ids = states.flatMap((each) => idsIn(each).sort((a, b) => a - b));
   const [cluster, handle] = [await call.cluster(), await openQueue(queue, call)];
+  let undated: number | undefined;
+  const continuePastUndated = (error: ConcordError) => {
+    if (error.code !== 'WRONG_STATE' || !('id' in error.details && 'count' in error.details)) throw error;
+    undated ??= Number(error.details['id']);
+    return Number(error.details['count']);
+  };
   const count = await changeInBatches(ids, (batch) =>
     handle instanceof BullMQAdmin
       ? handle.purgeListed(batch, request)
       : cleanInPages({ state, older_than_ms, ids: batch }, async (argument) => {
           return (await cluster.command('queue.clean', argument, { ...options, queue })).value;
-        }),
+        }).catch(continuePastUndated),
   );
   const selected = new Set(ids);
   const isErasure = state === undefined && older_than_ms === 0;
   await eraseEvents(queue, selected, isErasure ? createTextMatcher(match) : () => false, call).catch((error) =>
     rethrowWithCount(error, count),
   );
+  if (undated !== undefined) throw undatedJobError(undated, count);
   if (count < ids.length && older_than_ms === 0)
     call.notes.add(
       `${ids.length - count} of the matching jobs had left their state, or belong to a BullMQ worker or scheduler: list the rest with \`peek --match\``,
