@@ -35,7 +35,7 @@ import { fullResponse } from './session/calls/results.js';
 import { type ClientSettings, ClusterConnection } from './session/connection.js';
 import { ConnectionMonitor } from './session/connection-monitor.js';
 import { checkInterval, NodeObservers } from './session/observe.js';
-import { withoutEvent, withSurplus } from './session/option-names.js';
+import { asListener, withSurplus } from './session/option-names.js';
 import { ping } from './session/ping.js';
 import type { EndOfCode } from './session/session-keeper.js';
 import type {
@@ -391,12 +391,12 @@ export class Client implements Cluster {
     return this.#observers.add(listener, checkInterval(CLUSTER_OPTIONS.observe.check(options, surplus)?.interval_ms));
   }
 
-  close(...unused: unknown[]): Promise<void> {
+  readonly close = asListener((...unused: unknown[]): Promise<void> => {
     return tryAsync(() => {
-      CLUSTER_OPTIONS.close.checkSurplusArgument(...withoutEvent(unused));
+      CLUSTER_OPTIONS.close.checkSurplusArgument(...unused);
       return this.#connection.close();
     });
-  }
+  });
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();

@@ -112,6 +112,7 @@ function describeOtherDialect(expression: string): string | undefined {
     const fields = splitFields(inner);
     return `is wrapped in the AWS syntax cron(...), which is not supported: use \`${fields.length === 6 ? translateAws(fields) : inner}\``;
   }
+  if (/^\d{4}-\d\d-\d\d$/.test(expression)) return `is a date without a time: use \`${expression}T00:00\``;
   if (/^(rate\(|@every\b)/i.test(expression)) {
     const parts = [...expression.matchAll(/([\d.]+)\s*(ms|[smhd])/g)];
     const ms = parts.reduce((sum, [, count, unit = '']) => sum + Number(count) * (UNIT_MS[unit] ?? 1), 0);

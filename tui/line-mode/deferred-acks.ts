@@ -26,7 +26,9 @@ export async function executeWithDeferredAck(
     if (out.isLastWriteLost) {
       out.discardFailedText();
       await settleAll(false);
-      await messageWriter.writeLine('error: the output cannot be written, so the messages stay in their queue');
+      await messageWriter.writeLine(
+        'error: the output cannot be written, so the messages of this reply stay in their queue',
+      );
       return EXIT.failed;
     }
     try {

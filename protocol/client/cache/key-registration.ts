@@ -11,7 +11,7 @@ import { COORDINATION_GROUP, type RequestDestination } from '../../schema/routin
 import { LINE_STATUS } from '../../schema/services/cache.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { LongRunningCall } from '../session/long-running-calls.js';
-import { withoutEvent } from '../session/option-names.js';
+import { asListener } from '../session/option-names.js';
 import { Retrier } from '../session/retrier.js';
 import type { CallOptions } from '../session/types.js';
 import { CACHE_OPTIONS } from './options.js';
@@ -75,8 +75,8 @@ export class Registration<T> implements KeyRegistration<T> {
     await this.#afterLastWrite(() => this.#writeIfOwn(encoded, options));
   }
 
-  async close(...args: [options?: CallOptions, ...surplus: unknown[]]): Promise<void> {
-    const [rawOptions, ...surplus] = withoutEvent(args);
+  readonly close = asListener(async (...args: [options?: CallOptions, ...surplus: unknown[]]): Promise<void> => {
+    const [rawOptions, ...surplus] = args;
     const options = CACHE_OPTIONS.registration.check(rawOptions, surplus);
     this.#stop();
     await this.#afterLastWrite(async () => {
@@ -88,7 +88,7 @@ export class Registration<T> implements KeyRegistration<T> {
       }
       this.#value = null;
     });
-  }
+  });
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();

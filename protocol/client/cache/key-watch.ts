@@ -11,7 +11,7 @@ import { cancelledError, onAbort } from '../session/abort.js';
 import { checkName, describeValue, throwInvalid, tryAsync } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { DONE, IteratorStatus } from '../session/iterator-status.js';
-import { withoutEvent } from '../session/option-names.js';
+import { asListener } from '../session/option-names.js';
 import { CACHE_OPTIONS } from './options.js';
 import { ENTRY_BYTES, type RawKeyEvent, ShardWatch, type ShardWatchOwner, type WatchTarget } from './shard-watch.js';
 import type { KeyEvent, KeySetEvent, KeyWatch, WatchOptions } from './watch-types.js';
@@ -140,13 +140,13 @@ export class BufferedKeyWatch<T> implements KeyWatch<T>, ShardWatchOwner {
     return DONE;
   }
 
-  close(...unused: unknown[]): void {
-    CACHE_OPTIONS.closeWatch.checkSurplusArgument(...withoutEvent(unused));
+  readonly close = asListener((...unused: unknown[]): void => {
+    CACHE_OPTIONS.closeWatch.checkSurplusArgument(...unused);
     this.#isClosed = true;
     this.#clearBuffer();
     this.#status.close(cancelledError('the watch was closed before it had loaded the current values'));
     this.#end();
-  }
+  });
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.close();

@@ -8,7 +8,7 @@ import { checkName } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { DONE, IteratorStatus } from '../session/iterator-status.js';
 import { Latch } from '../session/latch.js';
-import { withoutEvent } from '../session/option-names.js';
+import { asListener } from '../session/option-names.js';
 import type { Subscription } from '../session/subscriptions.js';
 import type { ElectionLeader, LeaderIterator, ObserveLeaderOptions } from './election-types.js';
 import { decodeLeader } from './election-value.js';
@@ -65,12 +65,12 @@ export class LeaderObserver<Value> implements LeaderIterator<Value> {
     }
   }
 
-  close(...unused: unknown[]): void {
-    ELECTION_OPTIONS.closeObserver.checkSurplusArgument(...withoutEvent(unused));
+  readonly close = asListener((...unused: unknown[]): void => {
+    ELECTION_OPTIONS.closeObserver.checkSurplusArgument(...unused);
     this.#latest = undefined;
     this.#status.close(cancelledError('the leader iterator was closed before its subscription became active'));
     this.#end();
-  }
+  });
 
   async return(): Promise<IteratorReturnResult<undefined>> {
     this.close();

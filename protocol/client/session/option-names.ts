@@ -70,6 +70,13 @@ export function withoutEvent<A extends readonly unknown[]>(args: A): A | [] {
   return typeof first === 'function' || (isRecord(first) && !isEmitter(first)) ? args : [];
 }
 
+/** Wraps a `close()` that has no `this`, so that it can be passed as a listener. An emitter's payload is never options. */
+export function asListener<R>(close: (...args: never[]) => R): (...args: unknown[]) => R {
+  return function (this: unknown, ...args) {
+    return close(...((isEmitter(this) ? [] : withoutEvent(args)) as never[]));
+  };
+}
+
 export function isEmitter(value: unknown): boolean {
   return typeof Object(value).emit === 'function';
 }

@@ -332,8 +332,7 @@ describe('unknown options in client calls', () => {
       for (const argument of [{ force: true }, () => {}, ...refused])
         expect((await env.failure<ConcordError>(close([argument]))).code).to.equal('INVALID');
       for (const args of events) await env.result(close(args));
-      for (const argument of target === worker ? [true, { type: 'shutdown' }] : [true])
-        await env.result(close([argument], target === worker ? emitter : target));
+      for (const argument of [true, { type: 'shutdown' }]) await env.result(close([argument], emitter));
     }
   });
 

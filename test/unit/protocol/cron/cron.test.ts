@@ -49,6 +49,7 @@ describe('cron syntax', () => {
     ['CRON_TZ=Europe/Berlin 0 3 * * *', '0 3 * * *'],
     ['TZ=+02:00 0 3 * * *', '0 3 * * *'],
     ['0 22-2 * NOV-FEB *', '0 22-23,0-2 * NOV-DEC,JAN-FEB *'],
+    ['2030-01-31', '2030-01-31T00:00'],
     ['at(2030-01-01T08:00:00)', '2030-01-01T08:00:00'],
   ] as const;
   for (const [cron, ...equivalents] of foreignSyntaxCases)

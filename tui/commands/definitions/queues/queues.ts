@@ -186,7 +186,7 @@ export const QUEUE_COMMANDS = {
       {
         name: 'auto-ack',
         kind: 'switch',
-        help: 'acknowledge each message once it has been printed',
+        help: 'acknowledge each message once it has been printed; receives one message per message group, and excludes --visibility',
       },
     ],
     supportsFence: true,
