@@ -6,7 +6,11 @@ import {
   OPERATIONS,
   type OperationName,
 } from '../../../../protocol/schema/operations.js';
-import { QUEUE_NAMING, queueOrDefault } from '../../../../protocol/schema/services/queues/queue-model.js';
+import {
+  GENERATION_COUNT,
+  QUEUE_NAMING,
+  queueOrDefault,
+} from '../../../../protocol/schema/services/queues/queue-model.js';
 import { type MergeOutcome, QUEUE_RESTORE_SERVICE } from '../../../../protocol/schema/services/queues/queue-restore.js';
 import { cliNameOf, QUEUE_DEFAULTS } from '../../../../protocol/schema/services/queues/queue-settings.js';
 import { hasBudget, withinBudget } from '../../../engine/entry-budget.js';
@@ -193,7 +197,8 @@ export class QueueRestoreService implements GroupService<typeof QUEUE_RESTORE_SE
     const { restores, deliveryNumbers } = this.#lifecycle;
     const restoring = restores.refuse(queue);
     if (restoring !== undefined) return restoring;
-    const generation = argument.generation ?? deliveryNumbers.beginGeneration(queue, at);
+    // Only the leader checks the bound, and a larger number would overwrite other state bits of the jobs.
+    const generation = (argument.generation ?? deliveryNumbers.beginGeneration(queue, at)) % GENERATION_COUNT;
     const outcomes: MergeOutcome[] = [];
     for (const entry of at.wall ? withinBudget(at, argument.entries) : []) {
       const outcome = this.#merger.merge(queue, entry, generation, at);

@@ -9,8 +9,8 @@ export const TRANSACTION_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: 'protocol/coherence/cache-write.ts',
-        before: 'encodeValue(sum), expire_ms: null',
-        after: 'encodeValue(sum), expire_ms: write.expire_ms || null',
+        before: 'counter, expire_ms: null',
+        after: 'counter, expire_ms: write.expire_ms || null',
       },
     ],
     caughtBy: { workload: 'transactions', seed: 3 },
