@@ -70,8 +70,7 @@ export function settle({ pair, sessionIdBound }: Snapshot): ShardDriver {
   for (const queue of QUEUES)
     for (const id of listAllIds(shard, queue)) {
       const job = retention.lists.get(queue, id);
-      if (job?.state === 'completed' && retention.expiryOf(queue, job) <= date)
-        shard.send('queue.clean', [['id', id]], queue);
+      if (job !== undefined && retention.expiryOf(queue, job) <= date) shard.send('queue.clean', [['id', id]], queue);
     }
   shard.pass();
   const quarantines = keyPrefixOf('queues.returned');

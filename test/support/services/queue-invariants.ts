@@ -192,6 +192,8 @@ class QueueCheck {
     if (state !== 'blocked' && state !== 'dead' && reason !== undefined)
       this.#fail(`job ${id} is ${state}, but has the block reason ${reason}`);
     if (state !== 'delayed' && page.stateAt(slot) !== STATES.taken) return;
+    // A queue that is being restored gets its timers back when the restore ends.
+    if (state === 'delayed' && messages.suspendedQueues.has(this.#queue)) return;
     if (messages.nextTimerTime(state === 'delayed' ? TIMER_CLOCKS.wall : TIMER_CLOCKS.cluster) > page.dueAt(slot))
       this.#fail(`job ${id} is ${state} without a timer`);
   }

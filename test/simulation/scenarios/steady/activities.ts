@@ -295,6 +295,11 @@ const QUEUES: Record<string, Activity> = {
     await queue.obliterate({ force: true });
     await queue.close();
   },
+  async bullmqClosing({ connect, bullQueue }) {
+    const client = await connect();
+    await client.command('bullmq.close', [], { queue: `{bull}${bullQueue.name}` });
+    await client.close();
+  },
 };
 
 const KEYS: Record<string, Activity> = {
