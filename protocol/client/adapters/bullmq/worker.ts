@@ -343,7 +343,10 @@ function toStateChanges(saved: BullMQState): SettlementFields['state'] {
 
 /** Keeps the newest stack traces that fit, because a failure that cannot be saved would be retried forever. */
 function toSavedFailure({ failedReason, stacktrace = '[]', tm }: FailureFields): BullMQState {
-  const stacks = (JSON.parse(stacktrace) as string[]).map((stack) => truncateText(String(stack), TEXT_LENGTH_MAX / 2));
+  // JSON keeps an unpaired surrogate, so a whole stack trace stays unchanged, as on Redis.
+  const stacks = (JSON.parse(stacktrace) as string[])
+    .map(String)
+    .map((stack) => (stack.length > TEXT_LENGTH_MAX / 2 ? truncateText(stack, TEXT_LENGTH_MAX / 2) : stack));
   let bytes = 0;
   const lastDropped = stacks.findLastIndex((stack) => {
     bytes += Buffer.byteLength(JSON.stringify(stack)) + 1;
