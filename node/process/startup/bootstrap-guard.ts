@@ -38,9 +38,10 @@ export function wouldBootstrap(config: NodeConfig): boolean {
 }
 
 /** A refused join leaves an identity without a cluster, with which a node that has no other peers would bootstrap. */
-function hasIdentity({ data, peers, from }: NodeConfig): boolean {
+function hasIdentity({ data, peers, from, bootstrap }: NodeConfig): boolean {
   const path = identityPath(data);
-  if (peers.size !== 1 || from !== '') return existsSync(path);
+  // `setup` writes such an identity on purpose, so that its node bootstraps once although `bootstrap` is false.
+  if (peers.size !== 1 || from !== '' || !bootstrap) return existsSync(path);
   // The start itself reports a file that cannot be read.
   const identity = decodeIdentity(Buffer.from(readIfPossible(path)), path);
   return identity instanceof StorageError ? existsSync(path) : hasMembersDigest(identity);

@@ -84,6 +84,7 @@ describe('a node with an empty data directory', () => {
       );
     await write('concord');
     expect(() => checkBootstrap(loadSettings(PEERS_SETTING))).to.throw(`rm ${record}`);
+    checkBootstrap(loadSettings(`${PEERS_SETTING}bootstrap: false\n`));
     await write('concord#0123');
     checkBootstrap(loadSettings(PEERS_SETTING));
   });
