@@ -57,7 +57,7 @@ describe('startTestCluster under mocha', function () {
             testCluster = await startTestCluster({ nodes: 1 });
             cluster = await testCluster.connect({ timeout_ms: 30_000 });
           });
-          after(() => testCluster?.close());
+          after(function () { this.timeout(60_000); return testCluster?.close(); });
           it('enqueues', () => cluster.queue().enqueue(1));
         });`);
     expect(output).to.include('Timeout of 1ms exceeded').and.include('1 passing');
