@@ -393,6 +393,11 @@ export const CODES = {
   // Errors of the CLI and TUI.
   USAGE: defineCode(true, 'The command line is invalid.', 'Run `help` for the usage.'),
   UNKNOWN_WORD: defineCode(true, 'The command does not exist.', 'Run `help` to list the commands.'),
+  NO_SUCH_CLIENT: defineCode(
+    true,
+    'No client with this ID is connected.',
+    'Check the ID, or wait until the client has connected.',
+  ),
   UNKNOWN_NODE: defineCode(true, 'The cluster has no node with this id.', 'Use the id of a node from cluster.members.'),
   NO_KEEPER: defineCode(
     true,

@@ -1,14 +1,15 @@
 /**
  * Applies link faults to every connection between this node and another member, whichever subsystem has opened it. The
  * dialling node knows the member by its address. The accepting node cannot, because members can share a host, so the
- * dialling node adds its ID to the `hello`.
+ * dialling node adds its ID to the `hello`. A client's partition applies at the node that the client has dialled, also
+ * if that node is a proxy.
  */
 
 import { LIMITS } from '../../protocol/limits.js';
 import type { Env, Network } from '../../protocol/platform/env.js';
 import { findClaim, withClaim } from '../../protocol/wire/client-claims.js';
 import { FRAME_HEADER_BYTES, FrameDecoder } from '../../protocol/wire/frame.js';
-import type { LinkFaultInjector } from '../network/link-fault-injector.js';
+import type { LinkEnd, LinkFaultInjector } from '../network/link-fault-injector.js';
 import { encodeFrame, tryDecodeHello } from '../network/raw-frames.js';
 import { FaultySocket } from './faulty-socket.js';
 
@@ -36,13 +37,23 @@ export function createFaultyNetwork(env: Env, self: string, links: LinkFaultInje
         address,
         (socket) => {
           const decoder = new FrameDecoder(LIMITS.hello_bytes_max);
-          let sender: string | undefined;
+          let sender: LinkEnd | undefined;
           const handlers = new FaultySocket(env, links, socket.remote, () => sender).accept(socket, accept);
+          const countClient = (change: 1 | -1) => {
+            if (typeof sender === 'object') links.clients.countConnection(sender.client, change);
+          };
           return {
             ...handlers,
             data(chunk) {
-              if (sender === undefined) decoder.push(chunk, (body) => (sender ??= senderOf(body)));
+              if (sender === undefined) {
+                decoder.push(chunk, (body) => (sender ??= senderOf(body)));
+                countClient(1);
+              }
               handlers.data(chunk);
+            },
+            close(error) {
+              countClient(-1);
+              handlers.close(error);
             },
           };
         },
@@ -51,8 +62,9 @@ export function createFaultyNetwork(env: Env, self: string, links: LinkFaultInje
   };
 }
 
-/** Returns the node that has sent this first frame, or '' for a client. */
-function senderOf(body: Buffer): string {
+/** Returns the node or client that has sent this first frame, or '' if the frame is not a `hello`. */
+function senderOf(body: Buffer): LinkEnd {
   const hello = tryDecodeHello(body);
-  return hello?.role === 'peer' ? hello.id : (findClaim(hello?.features ?? [], 'node') ?? '');
+  if (hello === null) return '';
+  return hello.role === 'peer' ? hello.id : (findClaim(hello.features, 'node') ?? { client: hello.id });
 }

@@ -3,7 +3,7 @@
  * until the link works again, or until the socket's owner gives up.
  */
 import type { Env, Socket, SocketHandlers, Timer } from '../../protocol/platform/env.js';
-import { type LinkFaultInjector, type LinkFaults, NO_FAULTS } from '../network/link-fault-injector.js';
+import { type LinkEnd, type LinkFaultInjector, type LinkFaults, NO_FAULTS } from '../network/link-fault-injector.js';
 
 /** The bytes that can wait in each direction before backpressure applies, as in the operating system's buffers. */
 export const WINDOW_BYTES = 1 << 20;
@@ -15,13 +15,13 @@ export class FaultySocket implements Socket {
   readonly remote: string;
   readonly #env: Pick<Env, 'scheduler' | 'random'>;
   readonly #links: LinkFaultInjector;
-  readonly #findPeer: () => string | undefined;
-  #peer: string | undefined;
+  readonly #findPeer: () => LinkEnd | undefined;
+  #peer: LinkEnd | undefined;
   #owner: SocketHandlers | undefined;
   /** The underlying socket. Undefined before it is dialled and after it has closed. */
   #socket: Socket | undefined;
   #pendingDial: (() => Socket) | undefined;
-  /** True until the owner of an accepted socket has received data from a known member. */
+  /** True until the owner of an accepted socket has received data from a known sender. */
   #isAccepting = false;
   /** `data` is null for the end of the stream. */
   readonly #outgoing: { readonly writtenAt_ms: number; readonly data: Buffer | null }[] = [];
@@ -36,12 +36,12 @@ export class FaultySocket implements Socket {
   #isEnded = false;
   #isDestroyed = false;
 
-  /** `findPeer` returns the member at the other end, or undefined if there is none or it is not known yet. */
+  /** `findPeer` returns the other end, or undefined if it is no member or client, or is not known yet. */
   constructor(
     env: Pick<Env, 'scheduler' | 'random'>,
     links: LinkFaultInjector,
     remote: string,
-    findPeer: () => string | undefined,
+    findPeer: () => LinkEnd | undefined,
   ) {
     this.#env = env;
     this.#links = links;
@@ -155,6 +155,8 @@ export class FaultySocket implements Socket {
       close: (error) => {
         this.#socket = undefined;
         this.#pendingClose = { error };
+        // A node discards its unsent data when it gives up a connection. A client cannot, so this side does it.
+        if (typeof this.#peer === 'object' && !this.#canReceive) this.#incoming.length = 0;
         // On a real network, an attempt that was abandoned during a partition would never have arrived.
         if (this.#isDestroyed || this.#isAccepting) this.#close(error);
         else this.#deliverHeld();

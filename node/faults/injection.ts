@@ -88,6 +88,8 @@ export class FaultInjection {
 
   activeFaults(): Fault[] {
     const rows: Fault[] = this.links.peers().flatMap((peer) => this.#linkFaults(peer));
+    for (const client of this.links.clients.list())
+      rows.push(createFaultRow({ fault: 'partition', way: 'both', client }));
     if (this.#disk.isFull) rows.push(createFaultRow({ fault: 'fill' }));
     if (this.#disk.sync_ms > 0) rows.push(createFaultRow({ fault: 'slow', ms: this.#disk.sync_ms }));
     if (this.#throwingOperation !== undefined)
@@ -101,18 +103,21 @@ export class FaultInjection {
       this.#injectBitFlip(argument, respond);
       return;
     }
+    const client = argument['client'] == null ? null : readField('client', text(LIMITS.name_length_max), argument);
     const id = argument['request_id'] == null ? null : readField('request_id', text(LIMITS.name_length_max), argument);
     if (id === null || !this.#appliedRequestIds.includes(id)) {
-      this.#apply(command, argument);
+      this.#apply(command, argument, client);
       if (id !== null && this.#appliedRequestIds.push(id) > REQUEST_IDS_MAX) this.#appliedRequestIds.shift();
     }
-    respond(null, { faults: this.activeFaults() });
+    const connection = client === null ? {} : { connected: this.links.clients.isConnected(client) };
+    respond(null, { faults: this.activeFaults(), ...connection });
   }
 
-  #apply(command: Exclude<FaultCommand, 'flip'>, argument: FaultArgument): void {
+  #apply(command: Exclude<FaultCommand, 'flip'>, argument: FaultArgument, client: string | null): void {
     switch (command) {
       case 'partition':
-        this.#partition(argument);
+        if (client === null) this.#partition(argument);
+        else this.links.clients.cut(client);
         break;
       case 'slow':
         this.#injectDelay(argument);
@@ -127,7 +132,8 @@ export class FaultInjection {
         this.#injectException(argument);
         break;
       case 'heal':
-        this.#heal(argument);
+        if (client === null) this.#heal(argument);
+        else this.links.clients.heal(client);
         break;
       case 'faults':
         break;
@@ -165,6 +171,7 @@ export class FaultInjection {
   #heal(argument: FaultArgument): void {
     for (const peer of this.#selectPeers(argument)) this.links.heal(peer);
     if (argument['peers'] != null) return;
+    this.links.clients.heal();
     this.#disk.isFull = false;
     this.#disk.sync_ms = 0;
     this.#throwingOperation = undefined;

@@ -1,4 +1,8 @@
-/** The injected faults of this node's links to other members. `createFaultyNetwork` applies them to every socket. */
+/** The injected faults of this node's links to members and clients. `createFaultyNetwork` applies them to every socket. */
+import { ClientPartitions } from './client-partitions.js';
+
+/** The other end of a link: a member's ID, or a client with the ID in its `hello`. */
+export type LinkEnd = string | { readonly client: string };
 
 export interface LinkFaults {
   readonly dropsOutgoing: boolean;
@@ -10,12 +14,14 @@ export interface LinkFaults {
 }
 
 export const NO_FAULTS: LinkFaults = { dropsOutgoing: false, dropsIncoming: false, delay_ms: 0, loss_percent: 0 };
+const PARTITION: LinkFaults = { ...NO_FAULTS, dropsOutgoing: true, dropsIncoming: true };
 
 export class LinkFaultInjector {
   /** Returns the other member that listens at an address, if any. */
   memberAt: (address: string) => string | undefined = () => undefined;
   /** Called after each change of a link's faults. */
   readonly observers = new Set<() => void>();
+  readonly clients = new ClientPartitions(() => this.#notify());
   readonly #faultsByPeer = new Map<string, LinkFaults>();
   #peers: readonly string[];
 
@@ -24,7 +30,7 @@ export class LinkFaultInjector {
   }
 
   get hasFaults(): boolean {
-    return this.#faultsByPeer.size > 0;
+    return this.#faultsByPeer.size > 0 || !this.clients.isEmpty;
   }
 
   /** Sets the current members. A new member's link has no faults, and a removed member's faults are discarded. */
@@ -37,16 +43,21 @@ export class LinkFaultInjector {
     return [...this.#peers];
   }
 
-  faultsOf(peer: string): LinkFaults {
-    return this.#faultsByPeer.get(peer) ?? NO_FAULTS;
+  faultsOf(end: LinkEnd): LinkFaults {
+    if (typeof end === 'string') return this.#faultsByPeer.get(end) ?? NO_FAULTS;
+    return this.clients.isCut(end.client) ? PARTITION : NO_FAULTS;
   }
 
   set(peer: string, change: Partial<LinkFaults>): void {
     this.#faultsByPeer.set(peer, { ...this.faultsOf(peer), ...change });
-    for (const notify of this.observers) notify();
+    this.#notify();
   }
 
   heal(peer: string): void {
-    if (this.#faultsByPeer.delete(peer)) for (const notify of this.observers) notify();
+    if (this.#faultsByPeer.delete(peer)) this.#notify();
+  }
+
+  #notify(): void {
+    for (const notify of this.observers) notify();
   }
 }

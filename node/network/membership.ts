@@ -30,6 +30,9 @@ import { MemberClocks } from './member-clocks.js';
 import { type PeerLinkHandlers, PeerLinks } from './peer-links.js';
 import { PeerPathMonitor } from './peer-path-monitor.js';
 
+/** A member that announces an older entry version would close the connection at `cut_clients`. */
+const CUT_CLIENTS_ENTRY_VERSION = 11;
+
 export interface MembershipOptions {
   readonly id: string;
   /** The initial members: the configuration of every Raft group before its first entry. */
@@ -95,6 +98,7 @@ export class Membership {
         this.#lastRejectionByPeer.delete(peer);
         // The state that was sent in `hello` or `welcome` may be stale by now.
         this.#sendIntroduction(peer);
+        this.#sendCutClients(peer);
         this.gossip.onLinkUp(peer, this.identity.bootstrapped);
         this.directAddresses.onLinkUp(peer);
         this.paths.onLinkUp(peer, this.features.get(peer, 'start'));
@@ -223,6 +227,10 @@ export class Membership {
       this.paths.onStallReported(message.member);
       return;
     }
+    if (message.kind === 'cut_clients') {
+      this.#faultInjector?.clients.inherit(message.clients);
+      return;
+    }
     if (this.directAddresses.receive(peer, message)) return;
     if (!this.gossip.receive(peer, message)) this.#handlers.onPeerMessage(peer, message);
   }
@@ -236,6 +244,13 @@ export class Membership {
   saveSkipped(skipped: readonly SkippedEntry[], done: () => void): void {
     this.#bootstrap.setSkippedEntries(skipped);
     this.#persistIdentity(done);
+  }
+
+  /** Precedes the Raft messages, so that a restarted peer knows the partitions before it can serve a client. */
+  #sendCutClients(peer: string): void {
+    const clients = this.#faultInjector?.clients.list() ?? [];
+    if (clients.length > 0 && Number(this.features.get(peer, 'entries')) >= CUT_CLIENTS_ENTRY_VERSION)
+      this.peers.send(peer, { kind: 'cut_clients', clients });
   }
 
   /**

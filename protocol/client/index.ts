@@ -6,6 +6,7 @@ import { realEnv } from '../platform/real-env.js';
 import { SecretStore } from '../secrets/secret-store.js';
 import { SecretNetwork } from '../tls/secret-network.js';
 import { UTF8_ADVICE } from '../util/text-decoding.js';
+import { checkClientId, readClientIdVariable } from './client-id.js';
 import { Client } from './cluster.js';
 import { createKeepaliveHandle } from './keepalive/thread.js';
 import { CLUSTER_OPTIONS, checkNodes } from './options.js';
@@ -51,7 +52,8 @@ export async function connect(options: ConnectOptions, ...surplus: unknown[]): P
   const settings: ClientSettings = {
     nodes: checkNodes(options.nodes),
     cluster: options.cluster ?? '',
-    clientId: options.clientId ?? `client-${env.random.uint32().toString(16).padStart(8, '0')}`,
+    clientId:
+      options.clientId ?? readClientIdVariable() ?? `client-${env.random.uint32().toString(16).padStart(8, '0')}`,
     follow: options.follow ?? true,
     ttl_ms: options.ttl_ms ?? DEFAULT_TTL_MS,
     max_blocked_ms: checkMaxBlocked(options.max_blocked_ms),
@@ -88,9 +90,7 @@ function parseCa(ca: unknown): string | undefined {
 
 function checkSettings({ cluster, clientId, follow, ttl_ms }: ClientSettings): void {
   if (cluster !== '') checkName('`cluster`', cluster);
-  // Nodes also reject a client id with control characters, but not until the client opens a session.
-  if (/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/u.test(checkName('`clientId`', clientId)))
-    throwInvalid('`clientId` must not contain control characters');
+  checkClientId('`clientId`', clientId);
   if (typeof follow !== 'boolean') throwInvalid(`\`follow\` must be a boolean, got ${describeValue(follow)}`);
   const { ttl_ms_min, ttl_ms_max } = LIMITS;
   if (!Number.isInteger(ttl_ms) || ttl_ms < ttl_ms_min || ttl_ms > ttl_ms_max)

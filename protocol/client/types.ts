@@ -56,7 +56,7 @@ export interface ConnectOptions {
   readonly cluster?: string;
   /**
    * A name for this client, of up to 255 characters, shown in lists of sessions, workers and lock holders. Default:
-   * `client-` and 8 random hexadecimal digits.
+   * the environment variable `CONCORD_CLIENT_ID`, or else `client-` and 8 random hexadecimal digits.
    */
   readonly clientId?: string;
   /**
@@ -124,7 +124,7 @@ export interface ConnectOptions {
  * connected, the client repeats its attempt at one node after those 2 s.
  */
 export interface Cluster extends AsyncDisposable {
-  /** This client's name: the `clientId` option of `connect()`, or a generated name. */
+  /** This client's name: the `clientId` option of `connect()`, `CONCORD_CLIENT_ID` or a generated name. */
   readonly clientId: string;
   /** The current state of the client's connection to the cluster. */
   readonly connection: ConnectionInfo;

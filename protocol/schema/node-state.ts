@@ -238,7 +238,7 @@ export interface Fault {
    * share of the messages on a link. `fill`: simulates a full disk. `throw`: makes an operation throw.
    */
   readonly fault: 'partition' | 'slow' | 'lose' | 'fill' | 'throw';
-  /** The member at the other end of the affected link, or null if the fault does not concern a link. */
+  /** The member at the other end of the affected link, or null if the fault concerns no link to a member. */
   readonly peer: string | null;
   /** For `partition`: the direction in which messages are dropped, as seen from this node. */
   readonly way: 'both' | 'out' | 'in' | null;
@@ -248,6 +248,8 @@ export interface Fault {
   readonly percent: number | null;
   /** For `throw`: the operation that throws. Absent for other faults. */
   readonly operation?: string;
+  /** For the `partition` of a client: its `clientId`. Absent for other faults. */
+  readonly client?: string;
 }
 
 /** A cluster member, as the reporting node sees it. */

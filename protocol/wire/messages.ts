@@ -43,6 +43,7 @@ export const SKIPPED_ENTRIES_MAX = 512;
 export const OVERDUE_SESSIONS_MAX = 10_000;
 /** With this many IDs, `waits_verify` is still a light request. */
 export const VERIFIED_WAITS_MAX = 256;
+export const CUT_CLIENTS_MAX = 256;
 
 const id = text(LIMITS.id_length_max);
 const group = text(LIMITS.group_length_max);
@@ -452,6 +453,8 @@ export const MESSAGES = {
   direct_addresses: message(76, 'peer', { members }),
   /** Large packets have stalled between the sender and a member. Needs entries of version 10. */
   path_stalled: message(77, 'peer', { member: id }),
+  /** The clients that injected partitions cut off from the sender, if any. Sent on connect. Needs entries of version 11. */
+  cut_clients: message(79, 'peer', { clients: list(text(LIMITS.name_length_max), CUT_CLIENTS_MAX) }),
 } as const;
 
 /** A snapshot's state at its receiver. `declined`: it is useless or cannot continue, so the leader offers another. */

@@ -1,5 +1,6 @@
 /** The `concord gateway` subcommand: checks that its address is safe, and serves HTTP until a signal arrives. */
 import { hostname } from 'node:os';
+import { readClientIdVariable } from '../../protocol/client/client-id.js';
 import type { ConnectOptions } from '../../protocol/client/types.js';
 import { ConcordError, isUnavailable } from '../../protocol/errors.js';
 import { isLoopback } from '../../protocol/platform/address.js';
@@ -47,7 +48,7 @@ export async function runGateway(options: GlobalOptions & GatewayOptions): Promi
   try {
     await local?.context.cluster();
     const nodes = local?.supervisor?.nodes.map(({ address }) => address) ?? options.connect;
-    const clientId = options.clientId || `gateway-${hostname()}-${process.pid}`;
+    const clientId = options.clientId || readClientIdVariable() || `gateway-${hostname()}-${process.pid}`;
     const target = { nodes, clientId, timeout_ms, cluster: options.cluster };
     const hasUsers = await Promise.race([waitForCluster(target), stopped.promise]);
     if (hasUsers === undefined) return EXIT.ok;

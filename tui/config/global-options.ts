@@ -84,7 +84,7 @@ export function addGlobalOptions(command: Command): Command {
     )
     .option('--secret-file <file>', 'read the login secret from this file (default: CONCORD_SECRET)')
     .option('--cluster <name>', 'connect only if the cluster has this name')
-    .option('--client-id <name>', 'set the client name that `sessions` and `locks` show')
+    .option('--client-id <name>', 'set the client name that `sessions` and `locks` show (default: CONCORD_CLIENT_ID)')
     .option('--temp', 'start a temporary cluster on free ports, and delete it on exit')
     .option('--config <file>', 'use the local cluster that this configuration file describes')
     .option('--data <directory>', "store the local cluster's data in this directory")

@@ -1,20 +1,23 @@
 /** Describes a node's injected faults and its repair of corrupt data, for `health` and the TUI. */
 import type { Fault, RepairState } from '../../protocol/schema/node-state.js';
+import { formatName } from '../syntax/format-value.js';
 
 /** Returns one phrase for each kind of active fault: `partitioned from n2 n3`, `drops 10% of traffic to n2`. */
 export function describeFaults(faults: readonly Fault[]): string[] {
   const peers = new Map<string, string[]>();
   for (const fault of faults) {
     const phrase = faultPhrase(fault);
-    peers.set(phrase, [...(peers.get(phrase) ?? []), ...(fault.peer === null ? [] : [fault.peer])]);
+    const end = fault.client === undefined ? fault.peer : formatName(fault.client);
+    peers.set(phrase, [...(peers.get(phrase) ?? []), ...(end === null ? [] : [end])]);
   }
   return [...peers].map(([phrase, ids]) => [phrase, ...ids].join(' '));
 }
 
 /** Describes a fault, as in `partitioned from`. The caller appends the IDs of any affected peers. */
-function faultPhrase({ fault, peer, way, ms, percent, operation }: Fault): string {
+function faultPhrase({ fault, peer, way, ms, percent, operation, client }: Fault): string {
   switch (fault) {
     case 'partition':
+      if (client !== undefined) return 'partitioned from client';
       return way === 'both' ? 'partitioned from' : way === 'out' ? 'cannot send to' : 'cannot receive from';
     case 'slow':
       return peer === null ? `fsync takes ${ms} ms` : `adds ${ms} ms delay to`;

@@ -233,11 +233,11 @@ function listFaults(state: ScreenState): string[] {
   );
 }
 
-/** Describes all injected faults except partitions, which have the same events as those of a real network. */
+/** Describes all injected faults except partitions between nodes, which have the same events as those of a real network. */
 export function describeAllFaults(state: ScreenState): string {
   return sortedNodes(state)
     .flatMap((node) => {
-      const faults = activeFaults(state, node).filter(({ fault }) => fault !== 'partition');
+      const faults = activeFaults(state, node).filter(({ fault, peer }) => fault !== 'partition' || peer === null);
       return faults.length === 0 ? [] : [`${node.id} ${describeFaults(faults).join(', ')}`];
     })
     .join('; ');

@@ -199,7 +199,8 @@ function warningFor(state: ScreenState, node: NodeView, condition: NodeDisplay['
   if (node.told.stall != null) return 'disk stalled';
   const cutPeers = selectModel(state).network.listCutPeers(node.id);
   // The description of any other fault says more, such as the direction of the cut.
-  const isOnlyCut = cutPeers.length > 0 && activeFaults(state, node).every(({ way }) => way === 'both');
+  const isOnlyCut =
+    cutPeers.length > 0 && activeFaults(state, node).every(({ way, peer }) => way === 'both' && peer !== null);
   if (condition === 'cut-off' || isOnlyCut) return describeIsolation(state, node);
   if (faults.length > 0) return `fault: ${faults.join(', ')}`;
   if (condition === 'repairing' || condition === 'installing') return describeCondition(state, node, condition);

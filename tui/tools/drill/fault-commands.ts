@@ -24,7 +24,7 @@ export function isFault(command: ParsedCommand): command is FaultCommand {
 
 /** Returns the nodes that a fault or repair is aimed at: for a partition, its left side. Empty if it names no node. */
 export function listTargets(command: ParsedCommand): readonly string[] {
-  if (command.word === 'partition') return command.arguments.sides.left;
+  if (command.word === 'partition') return command.arguments.sides?.left ?? [];
   const { node } = command.arguments as { readonly node?: string };
   return listSeveralNodes(command) ?? (node === undefined ? [] : [node]);
 }
@@ -33,6 +33,7 @@ export function listOtherSide(
   { arguments: { sides } }: Extract<FaultCommand, { readonly word: 'partition' }>,
   observation: ClusterObservation,
 ): readonly string[] {
+  if (sides === undefined) return listNodeIds(observation);
   return sides.right.length > 0 ? sides.right : listNodeIds(observation).filter((id) => !sides.left.includes(id));
 }
 
@@ -46,8 +47,11 @@ export function listExpectedFaults(command: FaultCommand, before: ClusterObserva
     (stateOf(before, node)?.members ?? []).flatMap(({ id }) => (id === node ? [] : on(node, { ...fault, peer: id })));
   switch (command.word) {
     case 'partition': {
+      const { client } = command.flags;
+      if (client !== undefined)
+        return listNodeIds(before).flatMap((id) => on(id, { fault: 'partition', way: 'both', client }));
       const isOneWay = command.flags['one-way'] === true;
-      return command.arguments.sides.left.flatMap((left) =>
+      return listTargets(command).flatMap((left) =>
         listOtherSide(command, before).flatMap((right) => [
           ...on(left, { fault: 'partition', peer: right, way: isOneWay ? 'out' : 'both' }),
           ...on(right, { fault: 'partition', peer: left, way: isOneWay ? 'in' : 'both' }),
@@ -73,7 +77,7 @@ export function listExpectedFaults(command: FaultCommand, before: ClusterObserva
 /** Returns the node's fault of the same kind on the same link. A node has at most one, whatever its parameters. */
 export function findListedFault(observation: ClusterObservation, { node, fault }: NodeFault): Fault | undefined {
   return stateOf(observation, node)?.faults?.find(
-    (listed) => listed.fault === fault.fault && listed.peer === fault.peer,
+    (listed) => listed.fault === fault.fault && listed.peer === fault.peer && listed.client === fault.client,
   );
 }
 

@@ -5,6 +5,7 @@ import type { Fault } from '../../../protocol/schema/node-state.js';
 import { isInjectedStop } from '../../../protocol/wire/released-texts.js';
 import type { ParsedCommand } from '../../commands/parser/command-lookup.js';
 import type { Reply } from '../../commands/runtime/reply.js';
+import { formatName } from '../../syntax/format-value.js';
 import { type ClusterObservation, type FaultRequest, listNodeIds, listStates, stateOf } from './drill-cluster.js';
 import { findListedFault, isFault, listExpectedFaults, listTargets, type NodeFault } from './fault-commands.js';
 
@@ -32,6 +33,8 @@ export class FaultLedger {
   readonly #throwingNodes = new Set<string>();
   readonly #removedNodes = new Set<string>();
   #injected: InjectedFault[] = [];
+  /** Their partitions outlive the process of a node, and reach nodes that start later. */
+  readonly #cutClients = new Set<string>();
   /** The members before the drill's first `add` or `remove`. */
   #originalNodes: readonly string[] | undefined;
   #addedCount = 0;
@@ -48,6 +51,10 @@ export class FaultLedger {
     if (['kill', 'stop', 'restart', 'remove'].includes(command.word) && process !== undefined)
       this.#haltedNodes.add(node);
     if (command.word === 'pause' && process?.isPaused === false) this.#haltedNodes.add(node);
+    if (command.word === 'partition' && command.flags.client !== undefined) {
+      if (listCuttingNodes(before, command.flags.client).length === 0) this.#cutClients.add(command.flags.client);
+      return;
+    }
     for (const expected of listExpectedFaults(command, before)) {
       if (command.word === 'throw') this.#throwingNodes.add(expected.node);
       if (this.#injected.some((known) => isSamePlace(known, expected))) continue;
@@ -65,7 +72,7 @@ export class FaultLedger {
     if (['kill', 'stop', 'restart'].includes(command.word))
       this.#injected = this.#injected.filter((each) => each.node !== node);
     // A paused node misses a `heal`, and keeps its faults.
-    if (command.word === 'heal')
+    if (command.word === 'heal' && command.flags.client === undefined)
       this.#injected = this.#injected.filter(
         (each) =>
           this.#haltedNodes.has(each.node) || (node !== undefined && each.node !== node && each.fault.peer !== node),
@@ -82,6 +89,7 @@ export class FaultLedger {
     return [
       ...halted.filter((id) => now.processes?.get(id)?.isPaused).map((id) => act('resume', id, 'is paused', 'resumed')),
       ...this.#planHealing(now),
+      ...[...this.#cutClients].filter((id) => listCuttingNodes(now, id).length > 0).map(reconnect),
       ...halted.filter((id) => now.processes?.has(id) === false).map((id) => act('start', id, 'is down', 'started')),
       ...[...this.#throwingNodes]
         .filter((id) => hasThrown(now, id))
@@ -140,6 +148,19 @@ export class FaultLedger {
 
 function act(verb: string, node: string, problem: string, outcome: string): UndoAction {
   return { command: `${verb} ${node}`, problem: `${node} ${problem}`, outcome: `${outcome} ${node}` };
+}
+
+function reconnect(client: string): UndoAction {
+  const name = formatName(client);
+  return {
+    command: `heal --client ${name}`,
+    problem: `client ${name} is cut off`,
+    outcome: `reconnected client ${name}`,
+  };
+}
+
+function listCuttingNodes(now: ClusterObservation, client: string): string[] {
+  return listStates(now).flatMap(({ node, faults }) => (faults?.some((fault) => fault.client === client) ? node : []));
 }
 
 function isSamePlace(a: NodeFault, b: NodeFault): boolean {

@@ -147,6 +147,7 @@ function findSizeObstacle(
   if (replicas < needed && TAKES_NODE_OUT.includes(command.word))
     return `the drill is written for ${needed} replicas, but the cluster has ${replicas}; run the drill on its temporary cluster`;
   if (ids.length > 1 || earlier.some(({ word }) => word === 'add')) return null;
+  if (command.word === 'partition' && command.flags.client !== undefined) return null;
   const isLinkFault = ['partition', 'lose'].includes(command.word) || (command.word === 'slow' && !command.flags.disk);
   if (isLinkFault) return 'a cluster of one node has no links between nodes; use a cluster of 3 nodes';
   const needsFollower = listNodeWords(command, ids).includes('follower');

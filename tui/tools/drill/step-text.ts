@@ -5,6 +5,7 @@ import { summarizeReply } from '../../commands/runtime/reply-presentation.js';
 import { pluralize } from '../../format/format.js';
 import { summarizeAvoidance } from '../../health/avoided-members.js';
 import type { GroupRow, NodeRow } from '../../health/status-rows.js';
+import { formatName } from '../../syntax/format-value.js';
 import { formatList } from '../../syntax/names.js';
 import type { StepReply } from '../batch/step-result.js';
 import { type ClusterObservation, stateOf } from './drill-cluster.js';
@@ -73,6 +74,8 @@ export function describeFaultStep(
     case 'resume':
       return `resumed ${nodes}`;
     case 'partition': {
+      if (command.flags.client !== undefined)
+        return `cut client ${formatName(command.flags.client)} off from all nodes`;
       const others = formatList(listOtherSide(command, before));
       return command.flags['one-way']
         ? `cut the messages from ${nodes} to ${others}`
@@ -90,6 +93,8 @@ export function describeFaultStep(
     case 'throw':
       return `made ${command.arguments.operation} throw on ${nodes || 'all nodes'}`;
     case 'heal':
+      if (command.flags.client !== undefined)
+        return `ended the partition of client ${formatName(command.flags.client)}`;
       return `ended the faults of ${nodes || 'all nodes'}`;
     case 'remove':
       return `removed ${names} from the cluster`;

@@ -1,4 +1,5 @@
 /** The Concord client of a factory's backends. It detects outages. An owned client connects on demand, and after a restore. */
+import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ConcordError } from '../../../errors.js';
 import { COORDINATION_GROUP, routeQueue } from '../../../schema/routing.js';
@@ -16,6 +17,9 @@ const RECONNECT_DELAY_MS = 1000;
 const REPLACED_WARNING =
   'the Concord cluster was replaced, as by a restore, and BullMQ now uses the new cluster. Jobs that are not in the ' +
   'backup are lost, and jobs that were unfinished in the backup run again.';
+
+/** Clients of different clusters can have the same `clientId`. */
+const keyByClient = new WeakMap<Cluster, string>();
 
 export interface ClientUser {
   /** Called periodically, and after each attempt to connect. */
@@ -42,7 +46,8 @@ export class SharedClient {
   constructor(source: Cluster | ConnectOptions) {
     if ('queue' in source) this.cluster = source;
     else this.#options = source;
-    this.clusterKey = 'queue' in source ? source.clientId : source.nodes.toSorted().join();
+    this.clusterKey =
+      'queue' in source ? keyByClient.getOrInsert(source, randomUUID()) : source.nodes.toSorted().join();
   }
 
   get isOwned(): boolean {

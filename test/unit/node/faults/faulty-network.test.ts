@@ -88,6 +88,66 @@ describe('a network with injected link faults', () => {
     expect(n2.socket.certified).to.equal(false);
   });
 
+  describe('with a client that is cut off', () => {
+    async function dialAs(id: string, network = n1.plainNetwork): Promise<void> {
+      n1.socket = network.connect(ADDRESS, {
+        ...n1.handlers,
+        open: () => n1.socket.write(encodeFrame(hello({ role: 'client', id }))),
+      });
+      await settle();
+    }
+
+    async function connectAndCut(): Promise<void> {
+      await dialAs('app');
+      n2.text = '';
+      n2.links.clients.cut('app');
+      for (const end of [n1, n2]) end.send('a');
+      await settle();
+    }
+
+    it('holds the data in both directions, and delivers it after the partition', async () => {
+      await connectAndCut();
+      expect([n1.text, n2.text, n1.closes]).to.deep.equal(['', '', 0]);
+      n2.links.clients.heal();
+      await settle();
+      expect([n1.text, n2.text]).to.deep.equal(['a', 'a']);
+    });
+
+    it('hides that the client has given up a connection, and never delivers its data', async () => {
+      await connectAndCut();
+      n1.socket.destroy();
+      await settle();
+      expect([n2.closes, n2.links.clients.isConnected('app')]).to.deep.equal([0, false]);
+      n2.links.clients.heal();
+      await settle();
+      expect([n2.text, n2.closes]).to.deep.equal(['', 1]);
+    });
+
+    for (const client of ['app', 'a'.repeat(255)])
+      for (const prefix of ['', 'near:', 'files:'])
+        it(`ignores a new connection with the prefix "${prefix}" and an ID of ${client.length} characters`, async () => {
+          n2.links.clients.cut(client);
+          await dialAs((prefix + client).slice(0, 255));
+          expect(n2.text).to.equal('');
+        });
+
+    it('affects neither another client nor a node with the same name', async () => {
+      n2.links.clients.cut('n1');
+      await dialAs('n11');
+      await dialAs('files:n1', n1.network);
+      expect(n2.text).to.include('n11').and.include('files:n1');
+      expect(['n11', 'files:n1'].map((id) => n2.links.clients.isConnected(id))).to.deep.equal([true, false]);
+    });
+
+    it("takes over a peer's partitions only until its first heal", () => {
+      const { clients } = n2.links;
+      clients.inherit(['a', 'b']);
+      clients.heal('a');
+      clients.inherit(['a', 'b']);
+      expect(clients.list()).to.deep.equal(['b']);
+    });
+  });
+
   for (const side of ['dialling', 'accepting'])
     describe(`on the ${side} node`, () => {
       let near: Endpoint;

@@ -1,5 +1,6 @@
 /** CLI commands that inject and remove faults in nodes and network links. */
 import { randomUUID } from 'node:crypto';
+import { checkClientId } from '../../../../protocol/client/client-id.js';
 import { ConcordError } from '../../../../protocol/errors.js';
 import type { Fault } from '../../../../protocol/schema/node-state.js';
 import { type CommandCall, type CommandOutcome, requireNode } from '../../../connection/command-call.js';
@@ -8,6 +9,7 @@ import { pluralize } from '../../../format/format.js';
 import { formatTable } from '../../../format/table.js';
 import { type ClusterStatus, fetchClusterStatus, type MemberStatus } from '../../../health/cluster-status.js';
 import { AdviceError, advice, suggest, type Text } from '../../../syntax/advice.js';
+import { formatName } from '../../../syntax/format-value.js';
 import { formatList } from '../../../syntax/names.js';
 import type { PartitionSides } from '../../../syntax/partition-sides.js';
 import { defineCommand } from '../define-command.js';
@@ -27,6 +29,7 @@ export const FAULT_COMMANDS = {
         kind: 'sides',
         placeholder: 'n1 | n2 n3',
         help: 'the two sides of the network partition: two lists of node IDs, separated by |; or one node, to isolate it from all others',
+        replacedByFlag: 'client',
       },
     ],
     flags: [
@@ -35,15 +38,32 @@ export const FAULT_COMMANDS = {
         kind: 'switch',
         help: 'drop only the messages from the nodes left of the | to the nodes right of it',
       },
+      {
+        name: 'client',
+        kind: 'text',
+        placeholder: 'id',
+        help: 'instead of nodes, cut off the connected clients with this client ID from all nodes',
+      },
     ],
     effect: 'changes',
     returns: '{faults}',
-    help: 'simulate a network partition between nodes',
-    details: `Drops all traffic between the two sides, including that of caches and files. Clients can still reach every node. In a shell, quote the |.\n${NEEDS_FAULTS_HELP}`,
-    examples: ['partition leader', 'partition n1 | n2 n3', 'partition n1 n2 | n3 --one-way'],
+    help: 'simulate a network partition between nodes, or cut off a client',
+    details: `Drops all traffic between the two sides, including that of caches and files. Clients can still reach every node. In a shell, quote the |.\n--client cuts all connections of a client, including those of its keepalives, near cache and file transfers. It fails with NO_SUCH_CLIENT if no such client is connected. A node that restarts or joins takes that partition over from the other nodes.\n${NEEDS_FAULTS_HELP}`,
+    examples: [
+      'partition leader',
+      'partition n1 | n2 n3',
+      'partition n1 n2 | n3 --one-way',
+      'partition --client worker-1',
+    ],
     format: FAULTS_FORMAT,
-    run: ({ arguments: { sides }, flags }, call) => injectPartition(sides, flags['one-way'] === true, call),
+    run({ arguments: { sides }, flags }, call) {
+      if (sides !== undefined) return injectPartition(sides, flags['one-way'] === true, call);
+      if (flags['one-way']) throw new ConcordError('USAGE', '--one-way applies only to nodes: omit it with --client');
+      return partitionClient(checkClientId('the client ID', flags.client), call);
+    },
     successText(_, { arguments: { sides }, flags }) {
+      if (sides === undefined)
+        return advice`client ${formatName(flags.client ?? '')} partitioned from all nodes until ${suggest('heal')}`;
       const [left, right] = [formatList(sides.left), formatList(sides.right) || 'all other nodes'];
       const summary = flags['one-way']
         ? `messages from ${left} to ${right} are dropped`
@@ -145,14 +165,17 @@ export const FAULT_COMMANDS = {
       },
       FURTHER_NODES_ARGUMENT,
     ],
+    flags: [
+      { name: 'client', kind: 'text', placeholder: 'id', help: 'end only the partition of the client with this ID' },
+    ],
     effect: 'changes',
     returns: '{faults}',
     help: 'remove injected faults',
     details:
       'The result lists the faults that are still active. After a command such as `partition leader`, `heal leader` means the same node.',
-    examples: ['heal', 'heal n2'],
+    examples: ['heal', 'heal n2', 'heal --client worker-1'],
     format: FAULTS_FORMAT,
-    run: ({ arguments: { node } }, call) => healFaults(node, call),
+    run: ({ arguments: { node }, flags }, call) => healFaults(node, flags.client, call),
     successText: summarizeFaults,
   }),
   faults: defineCommand({
@@ -162,7 +185,7 @@ export const FAULT_COMMANDS = {
     returns: '{faults}',
     help: 'list the active injected faults',
     details:
-      'Each row is {node, fault, peer, way, ms, percent}, plus `operation` if any fault is a throw. A slow fault without a peer affects the disk.\n`way`: the direction of the affected messages: in, out or both.\n`peer`: the node at the other end of the affected network link.\n`ms`: the latency that `slow` adds, in milliseconds.\n`percent`: the percentage of packets that `lose` drops.',
+      'Each row is {node, fault, peer, way, ms, percent}, plus `operation` if any fault is a throw, and `client` if any is the partition of a client. A slow fault without a peer affects the disk.\n`way`: the direction of the affected messages: in, out or both.\n`peer`: the node at the other end of the affected network link.\n`ms`: the latency that `slow` adds, in milliseconds.\n`percent`: the percentage of packets that `lose` drops.',
     examples: ['faults', 'faults n2'],
     format: FAULTS_FORMAT,
     async run({ arguments: { node } }, call) {
@@ -177,10 +200,12 @@ export const FAULT_COMMANDS = {
   }),
 } as const;
 
-interface FaultRow extends Omit<Fault, 'operation'> {
+interface FaultRow extends Omit<Fault, 'operation' | 'client'> {
   readonly node: string;
   /** If any listed fault is a `throw`, every row has this field. */
   readonly operation?: string | null;
+  /** If any listed fault is the partition of a client, every row has this field. */
+  readonly client?: string | null;
 }
 
 interface FaultRequest {
@@ -203,13 +228,19 @@ function summarizeFaults({ faults }: ActiveFaults): Text {
 }
 
 /** Returns the remaining faults. A node that is down has none, but an unresponsive node keeps its faults. */
-async function healFaults(node: string | undefined, call: CommandCall): Promise<CommandOutcome<ActiveFaults>> {
+async function healFaults(
+  node: string | undefined,
+  client: string | undefined,
+  call: CommandCall,
+): Promise<CommandOutcome<ActiveFaults>> {
   const status = await fetchClusterStatus(call);
   if (node !== undefined) requireNode(node, status.members);
-  const members = getFaultableMembers(status, node);
+  const isSelected = (id: string) => node === undefined || node === id;
+  const members = getFaultableMembers(status, node).filter(({ id }) => client === undefined || isSelected(id));
   const requestFor = (id: string) => ({
     node: id,
-    argument: { peers: node === undefined || node === id ? null : [node] },
+    // A node of 0.10.0 ignores `client`, and would end all its faults without `peers`.
+    argument: client === undefined ? { peers: isSelected(id) ? null : [node] } : { client, peers: [] },
   });
   const result = await sendFaultRequests(
     'heal',
@@ -225,9 +256,7 @@ async function healFaults(node: string | undefined, call: CommandCall): Promise<
           () => [],
           () => [id],
         );
-  const unresponsive = (await findUnresponsiveNodes(status, call)).filter(
-    ({ id }) => node === undefined || node === id,
-  );
+  const unresponsive = (await findUnresponsiveNodes(status, call)).filter(({ id }) => isSelected(id));
   const unhealed = (await Promise.all(unresponsive.map(healLate))).flat();
   if (unhealed.length === 0) return { result };
   throw new AdviceError(
@@ -274,6 +303,35 @@ async function injectPartition(
     ...reporters.map((node) => ({ node, argument: { peers: left, way: isOneWay ? 'in' : 'both' } })),
   ];
   return injectFault('partition', [...left, ...reporters], call, requests, status);
+}
+
+/** Only the nodes enforce the partition, so every running node must take part. */
+async function partitionClient(client: string, call: CommandCall): Promise<CommandOutcome<ActiveFaults>> {
+  const cluster = await call.cluster();
+  const name = formatName(client);
+  if (client === cluster.clientId)
+    throw new ConcordError(
+      'INVALID',
+      `cannot cut off client ${name}: it is this session, which could then not run \`heal\`; choose another --client-id`,
+    );
+  const status = await fetchClusterStatus(call);
+  const running = status.members.filter(({ state }) => state !== null);
+  for (const member of [...(await findUnresponsiveNodes(status, call)), ...running]) requireFaultsEnabled(member);
+  const isKnownTo = async ({ id }: MemberStatus) => {
+    const { value } = await cluster.admin('faults', { client }, call.callOptions(id));
+    const { connected, faults } = value as { readonly connected?: boolean; readonly faults: readonly Fault[] };
+    if (connected === undefined)
+      throw new ConcordError('VERSION', `cannot cut off a client from ${id}: first upgrade that node to 0.11.0`);
+    return connected || faults.some((fault) => fault.client === client);
+  };
+  if (running.length === 0) throw new ConcordError('UNREACHABLE');
+  if (!(await Promise.all(running.map(isKnownTo))).includes(true))
+    throw new AdviceError(
+      'NO_SUCH_CLIENT',
+      advice`nothing was cut off, because no client with the ID ${name} is connected: wait until it has connected, or find its ID with ${suggest('sessions')}`,
+    );
+  const requests = running.map(({ id }) => ({ node: id, argument: { client } }));
+  return { result: await sendFaultRequests('partition', requests, status, call) };
 }
 
 async function injectFault(
@@ -338,8 +396,9 @@ function requireFaultsEnabled(member: MemberStatus | undefined): void {
 function toFaultRows(members: readonly MemberStatus[], faultsOf = activeFaultsOf): FaultRow[] {
   const rows = members.flatMap((member) => faultsOf(member).map((fault) => ({ node: member.id, ...fault })));
   const hasThrow = rows.some(({ operation }) => operation !== undefined);
-  return rows.map(({ node, fault, peer, way, ms, percent, operation = null }) => {
-    return { node, fault, peer, way, ms, percent, ...(hasThrow ? { operation } : {}) };
+  const hasClient = rows.some(({ client }) => client !== undefined);
+  return rows.map(({ node, fault, peer, way, ms, percent, operation = null, client = null }) => {
+    return { node, fault, peer, way, ms, percent, ...(hasThrow && { operation }), ...(hasClient && { client }) };
   });
 }
 

@@ -47,8 +47,14 @@ export function preloadSandboxes(prototype: Sandbox, location: string): void {
 function extendOptions(options: StartOptions, location: string): StartOptions {
   const { execArgv, env, ...others } = options;
   const { CONCORD_NODES, CONCORD_SECRET = '', CONCORD_BULLMQ_TIMEOUT_MS = '' } = process.env;
-  const { CONCORD_BULLMQ_SAME_SERVERS = '' } = process.env;
-  const variables = { CONCORD_NODES, CONCORD_SECRET, CONCORD_BULLMQ_TIMEOUT_MS, CONCORD_BULLMQ_SAME_SERVERS };
+  const { CONCORD_BULLMQ_SAME_SERVERS = '', CONCORD_CLIENT_ID = '' } = process.env;
+  const variables = {
+    CONCORD_NODES,
+    CONCORD_SECRET,
+    CONCORD_CLIENT_ID,
+    CONCORD_BULLMQ_TIMEOUT_MS,
+    CONCORD_BULLMQ_SAME_SERVERS,
+  };
   return {
     ...others,
     ...(execArgv && { execArgv: addPreload(execArgv, location) }),

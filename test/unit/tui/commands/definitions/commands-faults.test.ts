@@ -34,7 +34,11 @@ describe('CLI fault injection commands', () => {
   /** The nodes whose connection breaks during their next injection request. */
   const proxiedNodes = new Set<string | undefined>();
 
+  /** Whether the client in question is connected to each node. A node of 0.10.0 does not report it. */
+  let connectedByNode: Record<string, boolean>;
+
   beforeEach(() => {
+    connectedByNode = { n1: false, n2: true, n3: false };
     activeFaults = { n1: [], n2: [], n3: [] };
     const status = ({ options }: RecordedRequest) => {
       const id = options?.node ?? '';
@@ -57,6 +61,7 @@ describe('CLI fault injection commands', () => {
       lose: injectFault,
       fill: injectFault,
       heal: healed,
+      faults: ({ options }: RecordedRequest) => ({ faults: [], connected: connectedByNode[options?.node ?? ''] }),
     });
   });
 
@@ -77,7 +82,7 @@ describe('CLI fault injection commands', () => {
   async function rejectionOf(line: string): Promise<string> {
     cluster.requests.splice(0);
     const { error } = await run(line);
-    expect(cluster.requests.filter(({ name }) => name !== 'status')).to.deep.equal([]);
+    expect(cluster.requests.filter(({ name }) => name !== 'status' && name !== 'faults')).to.deep.equal([]);
     expect(error?.definite).to.equal(true);
     return `${error?.code}: ${error?.message}`;
   }
@@ -97,6 +102,28 @@ describe('CLI fault injection commands', () => {
       .map(({ argument }) => (argument as { request_id: string }).request_id);
     expect(first).to.be.a('string').and.equal(repeated);
     expect(second).to.be.a('string').and.not.equal(first);
+  });
+
+  it('cuts off a client on all nodes if it is connected to any', async () => {
+    expect((await sentRequests('partition --client app')).slice(3)).to.deep.equal(
+      ['n1', 'n2', 'n3'].map((node) => [node, 'partition', { client: 'app' }]),
+    );
+  });
+
+  it('cuts off no client that is not connected, or while a node cannot enforce the partition', async () => {
+    connectedByNode['n2'] = false;
+    expect(await rejectionOf('partition --client app')).to.match(/^NO_SUCH_CLIENT: .* app /);
+    connectedByNode = { n1: true, n2: true };
+    expect(await rejectionOf('partition --client app')).to.match(/^VERSION: .* n3/);
+    activeFaults['n2'] = null;
+    expect(await rejectionOf('partition --client app')).to.match(/^FAULTS_OFF: n2/);
+    activeFaults['n2'] = 'slow';
+    expect(await rejectionOf('partition --client app')).to.match(/^UNREACHABLE: .* n2/);
+  });
+
+  it('does not combine --client with nodes or --one-way', async () => {
+    for (const line of ['partition n1 --client app', 'partition --client app --one-way'])
+      expect((await run(line)).error?.code, line).to.equal('USAGE');
   });
 
   it('sends `partition` to both sides, each with the peers of the other side', async () => {

@@ -1,0 +1,95 @@
+/** Tests `partition --client` and CONCORD_CLIENT_ID on real nodes. */
+import { execFile } from 'node:child_process';
+import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
+import { expect } from 'chai';
+import type { Cluster } from '../../../protocol/client/index.js';
+import { startTestCluster, type TestCluster } from '../../../tui/testing.js';
+import { expectRejection } from '../../support/processes/local-cluster.js';
+
+const CLI = fileURLToPath(new URL('../../../tui/main.js', import.meta.url));
+
+describe('the partition of a client', function () {
+  this.timeout(180_000);
+  let testCluster: TestCluster;
+  let rival: Cluster;
+
+  before(async () => {
+    testCluster = await startTestCluster({ faults: true });
+    rival = await testCluster.connect({ clientId: 'rival', timeout_ms: 30_000 });
+  });
+  afterEach(() => {
+    delete process.env['CONCORD_CLIENT_ID'];
+    return testCluster.heal();
+  });
+  after(() => testCluster?.close());
+
+  /** Returns the output of the CLI, whatever its exit code. */
+  async function concord(...args: string[]): Promise<string> {
+    const options = ['--data', testCluster.folder, '--timeout', '30s'];
+    const { stdout, stderr } = await promisify(execFile)(process.execPath, [CLI, ...options, ...args]).catch((e) => e);
+    return stdout + stderr;
+  }
+
+  const connectAs = (clientId: string) => testCluster.connect({ clientId, ttl_ms: 3000, timeout_ms: 30_000 });
+  const isServed = (call: Promise<unknown>) =>
+    call.then(
+      () => true,
+      () => false,
+    );
+
+  it('ends its lock, near cache and file transfers, and lets it return after heal', async () => {
+    await using app = await connectAs('app');
+    const hold = await app.lock('billing').acquire();
+    await app.files.put('big', Buffer.alloc(1 << 20));
+    const near = app.nearCache();
+    await near.set('price', 1);
+
+    await concord('partition', '--client', 'app');
+    expect(await concord('health')).to.include('n1 partitioned from client app');
+    await rival.lock('billing').acquire({ wait_ms: 60_000 });
+    expect(hold.signal.aborted).to.equal(true);
+    await rival.cache().set('price', 2);
+    const options = { timeout_ms: 1000 };
+    const calls = [near.get('price', options), app.files.get('big', options).toArray(), app.queue('q').enqueue(1, options)];
+    expect(await Promise.all(calls.map(isServed))).to.deep.equal([false, false, false]);
+
+    expect(await concord('heal', '--client', 'app')).to.include('no faults');
+    expect(await near.get('price')).to.equal(2);
+  });
+
+  it('survives the restart of each node, and applies to an added node', async () => {
+    await using _ = await connectAs('restarts');
+    await concord('partition', '--client', 'restarts');
+    for (const node of testCluster.nodes) await testCluster.restart(node);
+    await testCluster.add();
+    const { result } = JSON.parse(await concord('faults', '--json'));
+    expect(result.faults.map(({ node, client }: Record<string, string>) => `${node} ${client}`)).to.deep.equal(
+      testCluster.nodes.map((node) => `${node} restarts`),
+    );
+    await expectRejection(testCluster.connect({ clientId: 'restarts', timeout_ms: 1000 }), 'UNREACHABLE');
+  });
+
+  it('does not return with a node that was down during heal', async () => {
+    await using _ = await connectAs('healed');
+    await concord('partition', '--client', 'healed');
+    await testCluster.kill('n1');
+    await testCluster.heal();
+    await testCluster.start('n1');
+    expect(await concord('faults')).to.include('no faults');
+  });
+
+  it('fails for a client that is not connected', async () => {
+    expect(await concord('partition', '--client', 'absent')).to.include('NO_SUCH_CLIENT');
+  });
+
+  it('names the library and the CLI by CONCORD_CLIENT_ID, unless they have an ID of their own', async () => {
+    process.env['CONCORD_CLIENT_ID'] = 'worker-1';
+    await using named = await testCluster.connect();
+    await using own = await connectAs('own');
+    expect([named.clientId, own.clientId]).to.deep.equal(['worker-1', 'own']);
+    expect(await concord('partition', '--client', 'worker-1')).to.include('it is this session');
+    process.env['CONCORD_CLIENT_ID'] = 'a\tb';
+    expect((await expectRejection(testCluster.connect(), 'INVALID')).message).to.include('CONCORD_CLIENT_ID');
+  });
+});
