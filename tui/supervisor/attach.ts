@@ -14,6 +14,7 @@ import { AdviceError, advice, suggestInShell } from '../syntax/advice.js';
 import { deserializeError, readJsonLines, type SerializedError } from './ipc.js';
 import { moveClusterData, readConfiguredDirectory, resolveConfigFile, resolveDataDirectory } from './locate.js';
 import { openLog, readLastError } from './log-file.js';
+import { withoutApplicationOptions } from './node-options.js';
 import { isRunningWithArgs, listOrphans, stopOrphanedNode, stopProcess } from './processes.js';
 import { connectToSupervisor } from './supervisor-client.js';
 import { findLiveLockHolder, findUsableHolder, supervisorArgs } from './supervisor-lock.js';
@@ -182,6 +183,7 @@ function startSupervisor(directory: string, config: string | null, options: Atta
   const child = spawn(process.execPath, [SUPERVISOR_PROGRAM, ...args], {
     detached: true,
     cwd: directory,
+    env: withoutApplicationOptions(process.env),
     stdio: ['ignore', log, log, 'pipe'],
   });
   closeSync(log);

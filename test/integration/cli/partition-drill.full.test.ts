@@ -1,4 +1,7 @@
 /** Runs the included drill that isolates a cache. A mutation proves that it detects a cache that ignores its lease. */
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { expect } from 'chai';
 import { createSessions, realClock } from '../../../tui/cli/batch-mode.js';
 import { DEFAULT_OPTIONS } from '../../../tui/config/global-options.js';
@@ -10,10 +13,20 @@ import { runDrill } from '../../../tui/tools/drill/run-drill.js';
 describe('drill cache-owner-cut-off', function () {
   this.timeout(300_000);
 
-  // The nodes must inherit this process's mutation.
+  const { execPath } = process;
+  let directory = '';
+
+  // The nodes need this process's mutation. The supervisor does not inherit NODE_OPTIONS, so a wrapper sets it.
   before(() => {
-    if (process.env['MUTATION_EDITS'] !== undefined)
-      process.env['NODE_OPTIONS'] = `--import ${new URL('../../mutations/inject.js', import.meta.url)}`;
+    directory = mkdtempSync(join(tmpdir(), 'concord-wrapper-'));
+    if (process.env['MUTATION_EDITS'] === undefined) return;
+    const options = `--import ${new URL('../../mutations/inject.js', import.meta.url)}`;
+    process.execPath = join(directory, 'node');
+    writeFileSync(process.execPath, `#!/bin/sh\nNODE_OPTIONS='${options}' exec '${execPath}' "$@"\n`, { mode: 0o755 });
+  });
+  after(() => {
+    process.execPath = execPath;
+    rmSync(directory, { recursive: true });
   });
 
   it('reads no stale value from the isolated cache', async () => {

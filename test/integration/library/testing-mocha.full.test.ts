@@ -46,6 +46,18 @@ describe('startTestCluster under mocha', function () {
       expect({ code, clusters }, output).to.deep.equal({ code: 0, clusters: [] });
     });
 
+  it("starts with a loader in NODE_OPTIONS, and loads it in none of the cluster's processes", async () => {
+    writeFileSync(join(project, 'loader.cjs'), "require('node:fs').appendFileSync(__dirname + '/loads', 'x');");
+    for (const loader of ['./loader.cjs', join(project, 'loader.cjs')]) {
+      const { code, output } = await runMocha(`
+        import { startTestCluster } from 'concord/testing';
+        process.env.NODE_OPTIONS = ${JSON.stringify(`--import ${loader}`)};
+        it('starts', async () => (await startTestCluster({ nodes: 1 })).close()).timeout(60_000);`);
+      expect(code, output).to.equal(0);
+    }
+    expect(readdirSync(project)).not.to.include('loads');
+  });
+
   it('exits and leaves no cluster if the hook that starts it times out, and lets other suites pass', async () => {
     const { code, output, clusters } = await runMocha(`
       import { startTestCluster } from 'concord/testing';
