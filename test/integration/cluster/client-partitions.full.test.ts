@@ -51,7 +51,11 @@ describe('the partition of a client', function () {
     expect(hold.signal.aborted).to.equal(true);
     await rival.cache().set('price', 2);
     const options = { timeout_ms: 1000 };
-    const calls = [near.get('price', options), app.files.get('big', options).toArray(), app.queue('q').enqueue(1, options)];
+    const calls = [
+      near.get('price', options),
+      app.files.get('big', options).toArray(),
+      app.queue('q').enqueue(1, options),
+    ];
     expect(await Promise.all(calls.map(isServed))).to.deep.equal([false, false, false]);
 
     expect(await concord('heal', '--client', 'app')).to.include('no faults');

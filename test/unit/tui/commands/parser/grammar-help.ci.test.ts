@@ -58,7 +58,7 @@ describe('command completion', () => {
       complete(line, line.length, completionNames).candidates.map((candidate) => candidate.text);
     expect(at('partition ')).to.deep.equal(['n1', 'n2', 'n3', 'leader', 'follower', 'owner', '|']);
     expect(at('partition n1 | n2 ')).to.deep.equal(['n3', 'leader', 'follower', 'owner']);
-    expect(at('partition n1 --')).to.deep.equal(['--one-way', '--json', '--timeout']);
+    expect(at('partition n1 --')).to.deep.equal(['--one-way', '--client', '--json', '--timeout']);
     expect(at('partition(n1, |, n')).to.deep.equal(['n2', 'n3']);
     expect(completionsFor('slow n2 2')).to.deep.equal(['200ms', '2m']);
     expect(completionsFor('lose n2 ')).to.deep.equal(['1%', '10%', '30%']);
@@ -136,7 +136,7 @@ describe('command signatures', () => {
     expect(usageForLine('log')).to.equal('log [n] [--from index] [--group group]');
     expect(usageForLine('log(5')).to.equal('log([n]) [--from index] [--group group]');
     expect(usageForLine('peek')).to.contain('[n=20]');
-    expect(usageForLine('partition')).to.equal('partition n1 | n2 n3 [--one-way]');
+    expect(usageForLine('partition')).to.equal('partition n1 | n2 n3 [--one-way] [--client id]');
     expect(usageForLine('enqueue "unfinished')).to.equal('enqueue value [--file path]');
     expect(usageForLine('release')).to.equal('release lock [--token token]');
     expect(usageForLine('put')).to.equal(
