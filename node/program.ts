@@ -40,6 +40,7 @@ import {
   checkSecondCluster,
   watchForFormerCluster,
 } from './process/startup/second-cluster.js';
+import { SkippedTimeFile } from './process/startup/skipped-time-file.js';
 import { DEFAULT_RAFT_SETTINGS } from './raft/types.js';
 
 /** Time limit of a graceful shutdown. The process then exits anyway, before the supervisor would kill it. */
@@ -152,6 +153,7 @@ async function main(args: readonly string[]): Promise<void> {
     cache: { ...DEFAULT_CACHE_SETTINGS, flush_ms, lines_max, bytes_max, evictable_bytes },
     version,
     pid: process.pid,
+    skippedTime: config.skipped_time_file ? new SkippedTimeFile(config.skipped_time_file) : undefined,
   };
   transferDummyBuffer();
   watchHeap(memory_budget, memoryLimit - memoryNeededFor(config));

@@ -389,6 +389,11 @@ export const CODES = {
     'Fault injection is disabled: the node was started without --faults.',
     'Enable fault injection on the nodes, for example with startTestCluster({ faults: true }).',
   ),
+  NOT_TEMPORARY: defineCode(
+    true,
+    'Only a temporary cluster can skip time, because a skip cannot be undone.',
+    'Use a cluster from startTestCluster().',
+  ),
 
   // Errors of the CLI and TUI.
   USAGE: defineCode(true, 'The command line is invalid.', 'Run `help` for the usage.'),

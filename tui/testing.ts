@@ -22,6 +22,7 @@ import { NUMERIC_SETTINGS, type NumericSettingName } from '../protocol/config/nu
 import { ConcordError } from '../protocol/errors.js';
 import { COORDINATION_GROUP } from '../protocol/schema/routing.js';
 import { findClosestName } from '../protocol/util/closest-name.js';
+import { advanceTime } from './commands/definitions/cluster/advance.js';
 import { FAULT_COMMANDS } from './commands/definitions/cluster/faults.js';
 import { addNode, removeNode } from './commands/definitions/cluster/members.js';
 import { CommandCall, requireNode } from './connection/command-call.js';
@@ -33,7 +34,7 @@ import { withTimeout } from './platform/control-flow.js';
 import { watchMochaTimeout } from './platform/mocha-timeout.js';
 import { attachTempCluster, awaitNodesSettled } from './supervisor/attach.js';
 import { type FaultMode, LOCAL_NODES_MAX, type NodeAction, type Supervisor } from './supervisor/types.js';
-import { DURATION_MS_MAX } from './syntax/limits.js';
+import { DURATION_MS_MAX, formatWholeDays, LONG_DURATION_MS_MAX } from './syntax/limits.js';
 import { parseDuration } from './syntax/value.js';
 
 /** Options of `startTestCluster()`. */
@@ -86,6 +87,12 @@ export interface TestCluster extends AsyncDisposable {
   readonly addresses: readonly string[];
   /** Connects a new client to this cluster. Closing the test cluster also closes the client. */
   connect(options?: Omit<ConnectOptions, 'nodes'>): Promise<Cluster>;
+  /**
+   * Skips time, and resolves when the delays, schedules and expiries in that time have taken effect. Sessions, locks and
+   * visibility timeouts do not expire. `ms` is a number of milliseconds, or a duration such as `'15m'`.
+   * @throws ConcordError TIMEOUT if a Raft group has no majority for 30 s. If the error is definite, no time was skipped.
+   */
+  advance(ms: number | string): Promise<void>;
   /** Kills a node with SIGKILL, to simulate a crash. */
   kill(node: string): Promise<void>;
   /** Shuts a node down gracefully. */
@@ -321,6 +328,11 @@ function createTestCluster(supervisor: Supervisor, faultMode: FaultMode): TestCl
       clients.add(client.catch(() => null));
       return client;
     },
+    async advance(ms, ...unused) {
+      rejectSurplus('advance', unused);
+      const skipped_ms = checkDuration('ms', ms, LONG_DURATION_MS_MAX);
+      await runCommand((call) => advanceTime(skipped_ms, call));
+    },
     kill: nodeAction('kill'),
     stop: nodeAction('stop'),
     start: startAction('start'),
@@ -377,7 +389,10 @@ function createTestCluster(supervisor: Supervisor, faultMode: FaultMode): TestCl
       const flags = checkFlag('disk', SLOW_OPTION_NAMES.checkExact(withSurplus(options, surplus) ?? {}).disk)
         ? { disk: true as const }
         : {};
-      const input = { arguments: { node: checkNode(node), time: checkDelay(delay_ms) }, flags };
+      const input = {
+        arguments: { node: checkNode(node), time: checkDuration('delay_ms', delay_ms, DURATION_MS_MAX) },
+        flags,
+      };
       await runFaultCommand((call) => FAULT_COMMANDS.slow.run(input, call));
     },
     async lose(node, percent, ...unused) {
@@ -414,11 +429,11 @@ function rejectSurplus(method: string, surplus: readonly unknown[]): void {
   noOptions(`testCluster.${method}`).checkSurplusArgument(...surplus);
 }
 
-function checkDelay(delay: unknown): number {
-  const ms = typeof delay === 'string' ? parseDuration(delay) : delay;
-  if (typeof ms === 'number' && Number.isInteger(ms) && ms >= 0 && ms <= DURATION_MS_MAX) return ms;
+function checkDuration(name: string, duration: unknown, max_ms: number): number {
+  const ms = typeof duration === 'string' ? parseDuration(duration) : duration;
+  if (typeof ms === 'number' && Number.isInteger(ms) && ms >= 0 && ms <= max_ms) return ms;
   return throwInvalid(
-    `\`delay_ms\` must be a whole number of milliseconds or a duration such as "200ms", got ${describeValue(delay)}`,
+    `\`${name}\` must be a whole number of milliseconds or a duration such as "200ms", from 0 to ${formatWholeDays(max_ms)}, got ${describeValue(duration)}`,
   );
 }
 

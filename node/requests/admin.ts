@@ -85,6 +85,8 @@ export interface AdminHost extends ReplicaSource {
   handleCertificate(argument: AdminRequestArgument, done: AdminResponder): void;
   /** Returns a piece of a backup: state of a Raft group, or a chunk of a file. */
   handleBackup(argument: AdminRequestArgument, deadline_ms: number, done: AdminResponder): void;
+  /** Runs a step of skipping time. @throws ConcordError NOT_TEMPORARY */
+  handleAdvance(argument: AdminRequestArgument, deadline_ms: number, done: (value: unknown) => void): void;
   /** Discards the fencing tokens of released locks. `done` gets the Raft groups in which this leader has finished. */
   pruneTokens(deadline: number, done: (groups: string[]) => void): void;
   readonly compactor: Pick<Compactor, 'start' | 'state' | 'readReport'>;
@@ -170,6 +172,7 @@ export class AdminHandler {
     else if (command === INVITED_COMMAND) host.handleInvitation(argument, respond);
     else if (command === 'certificate') host.handleCertificate(argument, respond);
     else if (command === 'backup') host.handleBackup(argument, deadline_ms, respond);
+    else if (command === 'advance') host.handleAdvance(argument, deadline_ms, (value) => respond(null, value));
     else if (command === 'prune_tokens')
       host.pruneTokens(host.now() + deadline_ms * PRUNE_TIME_SHARE, (groups) => respond(null, groups));
     else if (command === 'compact' || command === 'compaction') {

@@ -131,6 +131,14 @@ export class CacheController<R> {
       if (line.state !== 'I' && line.newestRecord.value === null) this.#evictLine(line, now_ms);
   }
 
+  /** Evicts the keys that expire or have unflushed writes. Returns a test of whether those cache lines are gone. */
+  evictExpiring(now_ms: number): () => boolean {
+    const lines = [...this.#expiringLines.union(this.#dirtyLines)].map((line) => ({ line, grant: line.grantId }));
+    for (const { line } of lines) this.#evictLine(line, now_ms);
+    this.#relinquishAllEvicted();
+    return () => lines.every(({ line, grant }) => line.state === 'I' || line.grantId !== grant);
+  }
+
   /** Flushes the unflushed writes of `key` to its shard, or those of all keys if `key` is undefined. */
   flush(key: string | undefined, now_ms: number): void {
     for (const line of [...this.#dirtyLines])

@@ -36,6 +36,8 @@ export interface NodeProcessOptions {
   readonly faults: FaultMode;
   readonly settings: LocalNodeSettings;
   readonly zone?: string;
+  /** The file in which the nodes of a temporary cluster share its skipped time. */
+  readonly skippedTimeFile?: string | undefined;
   /** Time between SIGTERM and SIGKILL when the node is stopped. */
   readonly grace_ms: number;
 }
@@ -207,6 +209,7 @@ export class NodeProcess {
     const args = ['--id', id, '--listen', address, '--data', dataDirectory, '--cluster', cluster, ...joinArgs];
     if (http !== null) args.push('--http', http);
     if (zone !== '') args.push('--zone', zone);
+    if (this.#options.skippedTimeFile) args.push('--skipped-time-file', this.#options.skippedTimeFile);
     args.push(...toSettingFlags(settings), ...FAULT_FLAGS[faults]);
     // Detached, so that Ctrl-C in a terminal does not reach the node. The node reports readiness on file descriptor 3,
     // and detects the supervisor's death when that pipe closes.

@@ -135,6 +135,7 @@ export class NodeSupervisor {
       faults,
       settings,
       grace_ms,
+      skippedTimeFile: this.#options.temp ? join(directory, 'skipped-time') : undefined,
     };
     const zone = ownValue(this.#options.zones ?? {}, id) ?? '';
     const process = new NodeProcess({ ...nodeOptions, zone }, this.#registry, () => this.#onNodeChange());

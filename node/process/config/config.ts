@@ -52,6 +52,8 @@ const PLACEHOLDER_HOST = '192.0.2.1';
 export interface NodeConfig extends SettingValues {
   /** Descriptor of the pipe on which the node reports readiness and detects the supervisor's exit; null if none. */
   readonly supervisor_fd: number | null;
+  /** The file in which the nodes of a temporary cluster share its skipped time. Absent in any other cluster. */
+  readonly skipped_time_file?: string;
 }
 
 export interface ResolvedConfig {
@@ -154,7 +156,9 @@ function combineSources(
     values[name] = value;
     origins[name] = origin;
   }
-  const config = { ...values, supervisor_fd: parseSupervisorFd(flags.get('keeper-fd')) } as NodeConfig;
+  const supervisor_fd = parseSupervisorFd(flags.get('keeper-fd'));
+  const skipped_time_file = flags.get('skipped-time-file');
+  const config = { ...values, supervisor_fd, ...(skipped_time_file && { skipped_time_file }) } as NodeConfig;
   const addConflict: ConflictReporter = (names, message) =>
     errors.add(
       message,
@@ -245,6 +249,7 @@ function readFlags(argv: readonly string[], version: string): ReadonlyMap<string
   }
   program
     .option('--keeper-fd <fd>', "internal: file descriptor of the connection to the local cluster's supervisor")
+    .option('--skipped-time-file <file>', 'internal: the file in which a temporary cluster records skipped time')
     .addHelpText('after', HELP_FOOTER)
     .configureOutput({ writeErr: () => {} })
     .exitOverride((error) => {

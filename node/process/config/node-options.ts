@@ -6,6 +6,7 @@ import type { NetworkOptions } from '../../network/network.js';
 import type { RaftSettings } from '../../raft/types.js';
 import type { StorageBudgets } from '../../replication/checkpoints/checkpoints.js';
 import type { PlacementSettings } from '../../replication/placement/placement-controller.js';
+import type { SkippedTime } from '../../requests/time-skipper.js';
 import type { MachineLimits } from '../../state-machine/create-machines.js';
 import type { NodeEvent } from '../../stats/node-event.js';
 import type { Identity } from '../../storage/identity.js';
@@ -38,6 +39,8 @@ export interface NodeOptions extends NetworkOptions, PlacementSettings {
   /** Lower limits for the state machines, for tests. All members must have the same limits. */
   readonly limits?: MachineLimits;
   readonly faults?: FaultInjection;
+  /** Set only in a temporary cluster, which can skip time. */
+  readonly skippedTime?: SkippedTime | undefined;
 }
 
 export interface NodeHandlers {

@@ -415,6 +415,7 @@ export class Node {
       stateStorage.poll(appliedAt, isMaintenanceDue),
       commands.scheduler.deadline(),
       subscriptions.deadline(),
+      this.#subsystems.timeSkipper.poll(appliedAt),
       this.groups.deadline(appliedAt),
     );
   }

@@ -42,6 +42,7 @@ import { Redirects } from '../../requests/redirects.js';
 import { requiredAccessOf } from '../../requests/required-permissions.js';
 import { SessionAddresses } from '../../requests/session-addresses.js';
 import { SubscriptionTable } from '../../requests/subscriptions.js';
+import { TimeSkipper } from '../../requests/time-skipper.js';
 import { clearNamedStatistics, pruneTokens } from '../../requests/trace-eraser.js';
 import { WaitVerification } from '../../requests/wait-verification.js';
 import { CoherenceService } from '../../services/cache/coherence-service.js';
@@ -118,6 +119,7 @@ export class Subsystems {
   readonly subscriptions: SubscriptionTable;
   readonly waits: WaitVerification;
   readonly admin: AdminHandler;
+  readonly timeSkipper = new TimeSkipper(this);
   readonly status: StatusFeed;
   readonly internalClient: InternalClient;
   readonly cache: NodeCache;
@@ -207,7 +209,7 @@ export class Subsystems {
     this.cache = this.#createCache();
     this.recallLimit = this.#createRecallLimit();
     this.evictor = this.#createEvictor();
-    this.cacheLosses = new LossReporter(this.groups, () => env.wall(), handlers.event);
+    this.cacheLosses = new LossReporter(this.groups, () => env.wall() + this.#skipped_ms(), handlers.event);
     this.files = this.#createFiles();
     this.network = this.#createNetwork(input);
     this.addressReporter = new AddressReporter(options, this.network, this.groups, this.internalClient);
@@ -224,6 +226,7 @@ export class Subsystems {
   readonly notLeaderError = (replica: Replica): ConcordError => this.redirects.notLeaderError(replica);
   readonly reportException = (source: string, error: unknown): ConcordError =>
     this.integrity.reportException(source, error);
+  readonly #skipped_ms = (): number => this.options.skippedTime?.total_ms ?? 0;
   readonly #isLowOnSpace = (): boolean => this.stateStorage.isLowOnSpace;
 
   /** Most heartbeat responses and completed disk writes commit nothing, so they need no loop iteration. */
@@ -287,6 +290,7 @@ export class Subsystems {
       isPeerBehind: (peer) => this.#members.gossip.isPeerBehind(peer),
       isAvoided: (member) => this.groups.clusterMap.avoidanceOf(member) !== undefined,
       uncertainty_ms: ({ configuration }) => this.network.members.clocks.uncertainty_ms(configuration),
+      skipped_ms: this.#skipped_ms,
       findOutdatedMember: (raft, version) =>
         this.network.members.features.findOutdatedMember(version, (id) => raft.hasVoter(id)),
       readBatch: (location, done) => this.#readEntryBatch(location, done),
@@ -411,6 +415,7 @@ export class Subsystems {
       handleCertificate: (argument, done) =>
         handleCertificateRequest(env.certificate, this.network.clients.all(), argument, done),
       handleBackup: (argument, deadline_ms, done) => backup.handle(argument, now() + deadline_ms, done),
+      handleAdvance: (argument, deadline_ms, done) => this.timeSkipper.handle(argument, deadline_ms, done),
       pruneTokens: (deadline, done) => pruneTokens(this, deadline, done),
       compactor: new Compactor({
         scheduler: env.scheduler,

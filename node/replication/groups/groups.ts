@@ -56,6 +56,7 @@ export interface GroupsHost
       | 'readBatch'
       | 'majorityWallTime'
       | 'uncertainty_ms'
+      | 'skipped_ms'
       | 'findOutdatedMember'
       | 'integrity'
       | 'isDiskSlow'

@@ -88,6 +88,8 @@ export interface ReplicaHost extends PendingReadsHost {
   majorityWallTime(raft: RaftGroup): number | undefined;
   /** Returns how much later than `wall` the true time can be, in ms. Default: 0. */
   uncertainty_ms?(raft: RaftGroup): number;
+  /** Returns the time that a temporary cluster has skipped, in ms. Default: 0. */
+  skipped_ms?(): number;
   /** True if this node's disk syncs take so long that it pays to delay even a small batch. Default: false. */
   isDiskSlow?(): boolean;
   /** Returns a member that is not known to support log entries of `version`, or '' if there is none. */
@@ -370,7 +372,7 @@ export class Replica {
     { operation, body, name }: Pick<MessageOf<'read'>, 'operation' | 'body' | 'name'>,
     resume?: ReadStep,
   ): Outcome {
-    const wall = this.#host.majorityWallTime(this.raft) ?? 0;
+    const wall = this.#addSkippedTime(this.#host.majorityWallTime(this.raft) ?? 0);
     const spread = this.#host.uncertainty_ms?.(this.raft) ?? 0;
     return this.#machine.read(operation, body, name, this.time, wall, spread, resume);
   }
@@ -786,7 +788,15 @@ export class Replica {
       uncertainty_ms: this.#host.uncertainty_ms?.(raft) ?? 0,
       time: raft.clusterTimeAt(now),
     };
-    return this.#timestamps.sample(raft.term, clocks, now);
+    // Skipped time is added last, so that it does not count as a jump of the clocks.
+    const reading = this.#timestamps.sample(raft.term, clocks, now);
+    const wall = this.#addSkippedTime(reading.wall);
+    return wall === reading.wall ? reading : { ...reading, wall };
+  }
+
+  /** A `wall` of 0 means that the time is unknown. */
+  #addSkippedTime(wall: number): number {
+    return wall && wall + (this.#host.skipped_ms?.() ?? 0);
   }
 
   /** Returns true while a new leader delays its first proposal to learn how long the cluster was down. */

@@ -396,6 +396,11 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
     }
   }
 
+  /** True if the session's cache has stopped, and the shard is still freeing its cache lines. */
+  hasReleased(session: number): boolean {
+    return this.#releases.has(session);
+  }
+
   hasHolds(session: number): boolean {
     const orphanedKeys = this.#directory.orphanedKeysOf(session, 1);
     return firstItems(this.#unreleasedKeysOf(session), 1).length + orphanedKeys.length > 0;

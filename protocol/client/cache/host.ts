@@ -228,6 +228,12 @@ export class CacheHost<R> implements ClientService {
     return () => !gives.some(([give]) => this.#givesInFlight.has(give));
   }
 
+  /** Returns a predicate that is true once the commands that currently flush or relinquish cache lines have finished. */
+  trackPendingGives(): () => boolean {
+    const gives = [...this.#givesInFlight.keys()];
+    return () => !gives.some((give) => this.#givesInFlight.has(give));
+  }
+
   /** Subscribes to recalls and recovery requests of all shards, because a backup replica may hold no key of a shard. */
   watchAllShards(): void {
     for (const group of shardGroupNames(this.links.shards)) this.#subscribeToRecalls(group);

@@ -16,6 +16,7 @@ const { values } = parseArgs({
     ...{ faults: { type: 'boolean' }, 'faults-hold-writes': { type: 'boolean' } },
     // The supervisor passes this flag even for a temporary cluster that has no configuration file.
     'cache-flush-ms': { type: 'string' },
+    'skipped-time-file': { type: 'string' },
   },
 });
 

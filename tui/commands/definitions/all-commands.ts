@@ -8,6 +8,7 @@ import { COUNTER_COMMANDS } from './cache/counters.js';
 import { KEY_COMMANDS } from './cache/keys.js';
 import { TRANSACTION_COMMANDS } from './cache/transactions.js';
 import { WATCH_COMMANDS } from './cache/watches.js';
+import { ADVANCE_COMMANDS } from './cluster/advance.js';
 import { CLUSTER_COMMANDS } from './cluster/cluster.js';
 import { COMPACT_COMMANDS } from './cluster/compact.js';
 import { DRAIN_COMMANDS } from './cluster/drain.js';
@@ -69,6 +70,7 @@ export const CLI_COMMANDS = {
   ...NODE_COMMANDS,
   ...TAIL_COMMANDS,
   ...FAULT_COMMANDS,
+  ...ADVANCE_COMMANDS,
   ...BATCH_COMMANDS,
   ...SCREEN_COMMANDS,
   ...INTERACTIVE_COMMANDS,

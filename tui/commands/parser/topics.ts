@@ -156,7 +156,7 @@ export const HELP_TOPICS: readonly HelpTopic[] = [
   {
     name: 'local',
     title: 'Local cluster',
-    commands: ['up', 'down', 'start', 'stop', 'restart', 'kill', 'pause', 'resume'],
+    commands: ['up', 'down', 'start', 'stop', 'restart', 'kill', 'pause', 'resume', 'advance'],
   },
   {
     name: 'failures',

@@ -42,6 +42,7 @@ const CLI_HINTS: Partial<Record<ErrorCode, Text | ((names: ReturnType<typeof fin
   TOO_FEW_COPIES: advice`Run ${suggest('nodes')}: a majority of the nodes must be up and have free disk space, or every node if the upload requires a copy on all of them.`,
   TRANSFER_FAILED: advice`Run ${suggest('nodes')}: the target node must be up and caught up.`,
   FAULTS_OFF: advice`In a shell, restart the local cluster with ${suggestInShell('down')} and then ${suggestInShell('up --faults')}, or use \`concord --temp\`.`,
+  NOT_TEMPORARY: 'Start a temporary cluster in a shell with `concord --temp`, or set `temp: true` in the batch.',
   // In BullMQ, `drain` empties a queue.
   UNKNOWN_NODE: ({ command }) =>
     advice`Run ${suggest('nodes')} to list the nodes.${command === 'drain' ? advice` To empty a queue instead, see ${suggest('help purge')}.` : ''}`,

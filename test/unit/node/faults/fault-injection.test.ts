@@ -49,6 +49,7 @@ describe('fault injection', () => {
       handleCertificate: () => {},
       reportQuorum: () => ({ contacts: [], views: [] }),
       handleBackup: () => {},
+      handleAdvance: () => {},
       pruneTokens: () => {},
       compareReplicas: () => {},
       skip: () => {},

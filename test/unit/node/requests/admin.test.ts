@@ -49,6 +49,7 @@ describe('admin requests', () => {
       handleCertificate: () => {},
       reportQuorum: () => ({ contacts: [], views: [] }),
       handleBackup: () => {},
+      handleAdvance: () => {},
       pruneTokens: () => {},
       compareReplicas: () => {},
       skip: () => {},
