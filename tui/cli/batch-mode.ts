@@ -16,9 +16,11 @@ import type { CommandPlace } from '../syntax/advice.js';
 import { supportsColour, supportsUnicode } from '../terminal/environment.js';
 import type { BatchClock, StepExecutor } from '../tools/batch/attempt.js';
 import { type Batch, type BatchTarget, countSteps } from '../tools/batch/batch.js';
+import type { JunitSuite } from '../tools/batch/junit.js';
 import { BATCH_DEFAULTS, type BatchOptions } from '../tools/batch/options.js';
 import { readBatch } from '../tools/batch/read.js';
 import { formatStepJson, formatSummaryJson } from '../tools/batch/report-json.js';
+import { StepCases } from '../tools/batch/report-junit.js';
 import {
   formatBatchErrors,
   formatBatchHeader,
@@ -31,47 +33,59 @@ import {
 import { runBatch } from '../tools/batch/run-batch.js';
 import { type BatchTotals, createSyntheticReply } from '../tools/batch/step-result.js';
 import { BatchSessions, chooseTarget, describeTarget } from '../tools/batch/target.js';
+import { JunitReport } from './junit-report.js';
 
 const NON_TTY_COLUMNS = 100;
 
 export const realClock: BatchClock = { now: () => performance.now(), sleep: delay };
 
+interface BatchVerdict {
+  readonly code: number;
+  readonly suite: JunitSuite;
+}
+
+/** @throws ConcordError USAGE if the JUnit report cannot be written */
 export async function runBatchFiles(
   files: readonly string[],
   options: GlobalOptions & Partial<BatchOptions>,
 ): Promise<number> {
-  const { set, check } = { ...BATCH_DEFAULTS, ...options };
+  const { set, check, junit: junitPath } = { ...BATCH_DEFAULTS, ...options };
   const [out, stderr] = [standardOutput(), standardError()];
-  const withErrorReport = async <T>(file: string, action: () => T | Promise<T>): Promise<T | number> => {
+  const junit = new JunitReport(junitPath, 'batches', files);
+  let code: number = EXIT.ok;
+  const withErrorReport = async <T>(index: number, file: string, action: () => T | Promise<T>): Promise<T | null> => {
     const started = performance.now();
     try {
       return await action();
     } catch (error) {
       const reply = errorReply(`run ${file}`, error, Math.round(performance.now() - started), options.place);
-      await (options.json
-        ? out.writeLine(formatSummaryJson(reply, null))
-        : stderr.writeLine(formatBatchError(error, file, options.place)));
-      return exitCodeOf(reply);
+      const text = formatBatchError(error, file, options.place);
+      await (options.json ? out.writeLine(formatSummaryJson(reply, null)) : stderr.writeLine(text));
+      junit.setError(index, text);
+      code = Math.max(code, exitCodeOf(reply));
+      return null;
     }
   };
-  const batches: Batch[] = [];
-  let code: number = EXIT.ok;
-  for (const file of files) {
-    const batchOrCode = await withErrorReport(file, () => readBatch(file, { set }));
-    if (typeof batchOrCode === 'number') code = Math.max(code, batchOrCode);
-    else batches.push(batchOrCode);
-  }
+  const batches: (Batch | null)[] = [];
+  for (const [index, file] of files.entries())
+    batches.push(await withErrorReport(index, file, () => readBatch(file, { set })));
   // Run nothing if any batch file has an error.
   if (code !== EXIT.ok && !check) return code;
-  for (const batch of batches) {
-    const action = () => (check ? reportValidBatch(batch, options) : runOneBatch(batch, options));
-    code = Math.max(code, await withErrorReport(batch.file, action));
+  for (const [index, batch] of batches.entries()) {
+    if (batch === null) continue;
+    const verdict = await withErrorReport(index, batch.file, () =>
+      (check ? reportValidBatch : runOneBatch)(batch, options),
+    );
+    if (verdict !== null) {
+      junit.setResult(index, verdict.suite, verdict.code);
+      code = Math.max(code, verdict.code);
+    }
     if (code === EXIT.interrupted || out.closed || (options.stopOnError && code !== EXIT.ok)) break;
   }
   return code;
 }
 
-async function reportValidBatch(batch: Batch, options: GlobalOptions): Promise<number> {
+async function reportValidBatch(batch: Batch, options: GlobalOptions): Promise<BatchVerdict> {
   const out = standardOutput();
   const clients = batch.clients.length;
   const steps = countSteps(batch);
@@ -82,10 +96,10 @@ async function reportValidBatch(batch: Batch, options: GlobalOptions): Promise<n
       ? formatSummaryJson(reply, null)
       : `${batch.file}: ${formatCountOf(steps, 'step')}${clientsSuffix}, no errors`,
   );
-  return EXIT.ok;
+  return { code: EXIT.ok, suite: { name: batch.name, ms: 0, cases: new StepCases(batch).list() } };
 }
 
-async function runOneBatch(batch: Batch, given: GlobalOptions): Promise<number> {
+async function runOneBatch(batch: Batch, given: GlobalOptions): Promise<BatchVerdict> {
   const [out, stderr] = [standardOutput(), standardError()];
   // `--connect` is already resolved, with its login. The default cluster applies only if the file selects none.
   const options = given.connect.length > 0 ? given : await resolveAddresses(given, batch.target.kind === 'local');
@@ -109,12 +123,15 @@ async function runOneBatch(batch: Batch, given: GlobalOptions): Promise<number> 
     };
     return { ...reply, settle: (isReported) => (settling ??= settle(isReported)) };
   };
+  const cases = new StepCases(batch);
+  let totals: BatchTotals;
   try {
     await openSessions(sessions, target, interrupt);
-    const totals = await runBatch(batch, {
+    totals = await runBatch(batch, {
       context: (client) => sessions.context(client),
       vanish: (client) => sessions.vanish(client),
       report: (stepResult) => {
+        cases.add(stepResult);
         void out.writeLine(options.json ? formatStepJson(stepResult, batch) : formatStep(stepResult, batch, style));
         for (const note of formatStepNotes(stepResult, batch)) void stderr.writeLine(note);
         // Stop the batch if standard output is closed, because its remaining reports would be lost.
@@ -130,14 +147,19 @@ async function runOneBatch(batch: Batch, given: GlobalOptions): Promise<number> 
         ? formatSummaryJson(createSyntheticReply(`run ${batch.file}`, totals.ms), roundTotals(totals))
         : formatBatchSummary(batch, totals, style),
     );
-    code = Math.max(code, totals.code);
   } finally {
     await sessions
       .close()
       .catch((error: unknown) => stderr.writeLine(`cleanup after the batch failed: ${(error as Error).message}`));
     stopListening();
   }
-  return code;
+  // A closed output stops the batch without a failed step.
+  const isCutShort = out.closed && totals.held < totals.steps;
+  return {
+    // A signal during the cleanup must also keep the next file from running.
+    code: interrupt.aborted ? EXIT.interrupted : Math.max(code, totals.code, isCutShort ? EXIT.failed : EXIT.ok),
+    suite: { name: batch.name, ms: totals.ms, cases: cases.list() },
+  };
 }
 
 /** A command that the report suggests must select the cluster that the file selects. */

@@ -1,9 +1,6 @@
 /** The `concord drill` subcommand: runs drill files in sequence, each on its cluster, and reports the results. */
-import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
-import { ConcordError } from '../../protocol/errors.js';
-import { describeSystemError } from '../../protocol/platform/system-error.js';
 import { redactSecrets } from '../../protocol/secrets/secret-text.js';
 import { errorReply } from '../commands/runtime/execute.js';
 import { renderJson } from '../commands/runtime/render.js';
@@ -22,13 +19,12 @@ import { readDrill } from '../tools/drill/included-drills.js';
 import type { DrillOptions } from '../tools/drill/options.js';
 import { DrillRecorder } from '../tools/drill/recorder.js';
 import {
-  type DrillError,
   type DrillResult,
   formatDrillJson,
   formatDrillText,
-  formatJunit,
   hasPassed,
   listFailures,
+  toJunitSuite,
 } from '../tools/drill/report.js';
 import { runDrill } from '../tools/drill/run-drill.js';
 import { describeReply } from '../tools/drill/step-text.js';
@@ -41,6 +37,7 @@ import {
   openSessions,
   realClock,
 } from './batch-mode.js';
+import { JunitReport } from './junit-report.js';
 
 const RECORDER_CLIENT_NAME = 'witness';
 
@@ -51,58 +48,53 @@ interface RecordedDrill {
   readonly recording: Recording;
 }
 
+/** @throws ConcordError USAGE if the JUnit report cannot be written */
 export async function runDrills(files: readonly string[], options: GlobalOptions & DrillOptions): Promise<number> {
   const [out, stderr] = [standardOutput(), standardError()];
-  const reportError = async (error: unknown, file: string): Promise<number> => {
+  const junit = new JunitReport(options.junit, 'drills', files);
+  const reportError = async (error: unknown, file: string, index: number): Promise<number> => {
     const reply = errorReply(`drill ${file}`, error, null, options.place);
-    await (options.json
-      ? out.writeLine(renderJson(reply))
-      : stderr.writeLine(formatBatchError(error, file, options.place)));
+    const text = formatBatchError(error, file, options.place);
+    await (options.json ? out.writeLine(renderJson(reply)) : stderr.writeLine(text));
+    junit.setError(index, text);
     return exitCodeOf(reply);
   };
   // Parse all files first, so that no fault is injected if any file has an error.
   const batches: Batch[] = [];
   let code: number = EXIT.ok;
-  for (const file of files) {
+  for (const [index, file] of files.entries()) {
     try {
-      batches.push(readDrill(file));
+      batches.push(readDrill(file, options));
     } catch (error) {
-      code = Math.max(code, await reportError(error, file));
+      code = Math.max(code, await reportError(error, file, index));
     }
   }
-  // Also check that the JUnit report can be written before injecting any fault.
-  if (code === EXIT.ok && options.junit !== null) code = await writeReport(options.junit, formatJunit([]), reportError);
   if (code !== EXIT.ok) return code;
 
-  const results: (DrillResult | DrillError)[] = [];
+  let passed = 0;
   const { interrupt, forceStop, stopListening } = listenForInterrupts();
-  for (const batch of batches) {
+  for (const [index, batch] of batches.entries()) {
     if (interrupt.aborted) break;
-    try {
-      const outcome = await runOneDrill(batch, options, interrupt, forceStop);
-      if (outcome === null) break;
-      const { result, recording } = outcome;
-      results.push(result);
-      const file = await saveRecording(recording, batch, options.recordings);
-      if (file instanceof Error) await stderr.writeLine(`cannot save the recording of the drill: ${file.message}`);
-      await out.writeLine(
-        redactSecrets(
-          options.json ? formatDrillJson(result) : `${formatDrillText(result, file instanceof Error ? '' : file)}\n`,
-        ),
-      );
-      if (!hasPassed(result)) code = Math.max(code, EXIT.failed);
-    } catch (error) {
-      code = Math.max(code, await reportError(error, batch.file));
-      results.push({ drill: batch.name, file: batch.file, error: (error as Error).message });
-    }
+    const outcome = await runOneDrill(batch, options, interrupt, forceStop).catch(async (error: unknown) => {
+      code = Math.max(code, await reportError(error, batch.file, index));
+      return null;
+    });
+    if (outcome === null) continue;
+    const { result, recording } = outcome;
+    const file = await saveRecording(recording, batch, options.recordings);
+    if (file instanceof Error) await stderr.writeLine(`cannot save the recording of the drill: ${file.message}`);
+    await out.writeLine(
+      redactSecrets(
+        options.json ? formatDrillJson(result) : `${formatDrillText(result, file instanceof Error ? '' : file)}\n`,
+      ),
+    );
+    if (hasPassed(result)) passed++;
+    else code = Math.max(code, EXIT.failed);
+    junit.setResult(index, toJunitSuite(result), interrupt.aborted ? EXIT.interrupted : EXIT.ok);
   }
   stopListening();
-  if (options.junit !== null)
-    code = Math.max(code, await writeReport(options.junit, formatJunit(results), reportError));
-  if (!options.json && batches.length > 1) {
-    const passed = results.filter((drill) => !('error' in drill) && hasPassed(drill)).length;
+  if (!options.json && batches.length > 1)
     await out.writeLine(`${passed} of ${formatCountOf(batches.length, 'drill')} passed`);
-  }
   return interrupt.aborted ? EXIT.interrupted : code;
 }
 
@@ -187,17 +179,4 @@ export async function saveRecording(recording: Recording, batch: Batch, director
 
 function toFileName(name: string): string {
   return name.replace(/[^\w.-]+/g, '-');
-}
-
-async function writeReport(
-  file: string,
-  text: string,
-  reportError: (error: unknown, file: string) => Promise<number>,
-): Promise<number> {
-  try {
-    writeFileSync(file, redactSecrets(text));
-    return EXIT.ok;
-  } catch (error) {
-    return reportError(new ConcordError('USAGE', `cannot write ${file}: ${describeSystemError(error)}`), file);
-  }
 }

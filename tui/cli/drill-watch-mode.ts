@@ -22,7 +22,7 @@ export async function watchDrill(files: readonly string[], options: GlobalOption
   requireWatchable(files, options);
   let batch: Batch;
   try {
-    batch = readDrill(file);
+    batch = readDrill(file, options);
   } catch (error) {
     await standardError().writeLine(formatBatchError(error, file, options.place));
     return exitCodeOf(errorReply('', error, null));

@@ -88,9 +88,8 @@ async function confirmCluster(
 function readForPrompt(command: BatchCommand, console: BatchConsole): Batch {
   const { file } = command.arguments;
   try {
-    if (command.word === 'drill') return readDrill(file);
     const set = new Map((command.flags.set ?? []).map(([name, text]) => [name, parseTypedValue(text)]));
-    return readBatch(file, { set });
+    return (command.word === 'drill' ? readDrill : readBatch)(file, { set });
   } catch (error) {
     // The reply has room for only the first error of the file.
     if (error instanceof ConcordError && Number(error.details['count']) > 1)

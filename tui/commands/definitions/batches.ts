@@ -20,6 +20,8 @@ export const INCLUDED_DRILLS = {
   'power-cut': { help: 'cut the power of all nodes', effect: 'changes' },
 } as const;
 
+const SET_FLAG = { name: 'set', kind: 'pairs', help: 'override a variable of the batch file (repeatable)' } as const;
+
 const CANCEL_HELP = 'After one Ctrl-C, the `finally` steps still run; a second Ctrl-C skips them.';
 
 export const BATCH_COMMANDS = {
@@ -41,6 +43,7 @@ export const BATCH_COMMANDS = {
         help: "run on the TUI's cluster; empties the queue `drill` and deletes the key `drill`",
         effect: 'destroys',
       },
+      SET_FLAG,
     ],
     effect: 'changes',
     help: 'inject faults under load, and check the guarantees',
@@ -52,7 +55,7 @@ export const BATCH_COMMANDS = {
     arguments: [
       { name: 'file', kind: 'path', help: 'a batch file: YAML, JSON, or plain text with one command per line' },
     ],
-    flags: [{ name: 'set', kind: 'pairs', help: 'override a variable of the batch file (repeatable)' }],
+    flags: [SET_FLAG],
     // In read-only mode, each step that changes something is rejected.
     effect: 'reads',
     help: 'run the commands in a batch file and check their replies',

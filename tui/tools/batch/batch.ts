@@ -53,11 +53,16 @@ export type BatchStep = RunStep | DoStep | BarrierStep | SleepStep | VanishStep;
 /** A step that contains no other steps. Only leaf steps are reported. */
 export type LeafStep = Exclude<BatchStep, DoStep>;
 
-export interface RunStep {
-  readonly kind: 'run';
+interface LeafStepFields {
   /** The step's position among all leaf steps of its client, starting at 1. */
   readonly number: number;
   readonly location: SourceLocation;
+  /** The `name` of the step, after those of the `do` steps that contain it. Absent if none of them has a name. */
+  readonly title?: string;
+}
+
+export interface RunStep extends LeafStepFields {
+  readonly kind: 'run';
   readonly command: Template;
   readonly expect: Expectation | null;
   /** Variables to set, each with the path of the reply field that supplies its value. */
@@ -75,25 +80,19 @@ export interface DoStep {
   readonly repeat: Repetition | null;
 }
 
-export interface BarrierStep {
+export interface BarrierStep extends LeafStepFields {
   readonly kind: 'barrier';
-  readonly number: number;
-  readonly location: SourceLocation;
   readonly name: string;
 }
 
-export interface SleepStep {
+export interface SleepStep extends LeafStepFields {
   readonly kind: 'sleep';
-  readonly number: number;
-  readonly location: SourceLocation;
   readonly ms: number;
 }
 
 /** Disconnects a client abruptly, as if its process were killed. Its session ends only when the TTL expires. */
-export interface VanishStep {
+export interface VanishStep extends LeafStepFields {
   readonly kind: 'vanish';
-  readonly number: number;
-  readonly location: SourceLocation;
   readonly client: string;
 }
 

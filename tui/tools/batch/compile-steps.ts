@@ -41,9 +41,11 @@ interface StepScope {
   readonly inRepeat: boolean;
   readonly asClient: string | null;
   readonly inFinally: boolean;
+  /** The names of the enclosing steps and of the step itself. */
+  readonly names: readonly string[];
 }
 
-const TOP_LEVEL_SCOPE: StepScope = { depth: 0, inRepeat: false, asClient: null, inFinally: false };
+const TOP_LEVEL_SCOPE: StepScope = { depth: 0, inRepeat: false, asClient: null, inFinally: false, names: [] };
 
 /** Placeholder values for captured variables during validation: a number, name, duration, fence and receipt. */
 const SAMPLE_VARIABLE_VALUES: readonly unknown[] = [1, 'x', '1s', 'x:1', 's0.x.1.1'];
@@ -59,7 +61,12 @@ class StepCompiler {
   }
 
   compileList(raw: readonly RawStep[], path: ValuePath, scope: StepScope): BatchStep[] {
-    return raw.map((step, i) => this.#compileStep(step, [...path, i], scope));
+    return raw.map((rawStep, i) => {
+      const own = rawStep.name === undefined ? [] : [this.#context.quantities.readText(rawStep.name, [...path, i, 'name'])];
+      const names = [...scope.names, ...own];
+      const step = this.#compileStep(rawStep, [...path, i], { ...scope, names });
+      return step.kind === 'do' || names.length === 0 ? step : { ...step, title: names.join(': ') };
+    });
   }
 
   #compileStep(raw: RawStep, path: ValuePath, scope: StepScope): BatchStep {

@@ -4,22 +4,35 @@ import { addGlobalOptions } from '../../config/global-options.js';
 import { BATCH_LIMITS } from './limits.js';
 import { parseTypedValue, VARIABLE_NAME_PATTERN } from './template.js';
 
-export interface BatchOptions {
+/** The options that `run` and `drill` share. */
+export interface BatchFileOptions {
   /** Variable values from `--set`, which override those in the batch file. */
   readonly set: ReadonlyMap<string, unknown>;
+  /** Path of the file for the results as JUnit XML; null writes no such file. */
+  readonly junit: string | null;
+}
+
+export interface BatchOptions extends BatchFileOptions {
   /** If true, the batch files are validated but not run. */
   readonly check: boolean;
 }
 
-export const BATCH_DEFAULTS: BatchOptions = { set: new Map(), check: false };
+export const BATCH_DEFAULTS: BatchOptions = { set: new Map(), junit: null, check: false };
 
 export function createRunCommand(): Command {
   const command = new Command('run')
     .description('run the commands in batch files and check their replies')
     .argument('<file...>', 'batch files: YAML, JSON, or plain text with one command per line')
-    .option('--set <name=value>', 'override a variable of the batch file (repeatable)', parseSetOption)
     .option('--check', 'validate the files without running them, and report the line and column of each error')
     .addHelpText('after', `\n${RUN_HELP}`);
+  return addBatchFileOptions(command);
+}
+
+/** Adds the options of `BatchFileOptions`, and the global ones. */
+export function addBatchFileOptions(command: Command): Command {
+  command
+    .option('--set <name=value>', 'override a variable of the batch file (repeatable)', parseSetOption)
+    .option('--junit <file>', 'write the results to this file as JUnit XML');
   return addGlobalOptions(command);
 }
 

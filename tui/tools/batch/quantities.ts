@@ -1,9 +1,9 @@
-/** Reads the counts and durations of a batch file, which can be literals or refer to variables in `vars`. */
+/** Reads the counts, durations and texts of a batch file, which can be literals or refer to variables in `vars`. */
 
 import { formatWholeDays, WAIT_MS_MAX } from '../../syntax/limits.js';
 import { parseDuration, parseWaitTime } from '../../syntax/value.js';
 import type { BatchErrors, BatchSource, ValuePath } from './source.js';
-import { interpolateText, MissingVariableError, parseTemplate } from './template.js';
+import { asText, interpolateText, MissingVariableError, parseTemplate } from './template.js';
 import { reportUndefinedVariable } from './undefined-variables.js';
 import { coerceToNumber } from './yaml-numbers.js';
 
@@ -50,6 +50,10 @@ export class QuantityReader {
     return fallback_ms;
   }
 
+  readText(raw: string, path: ValuePath): string {
+    return asText(this.#substituteVariables(raw, path, 'this text') ?? '');
+  }
+
   /** Reports a wrong value of a variable once: at its definition, or at its first use if `--set` gave the value. */
   rejectVariable(name: string, usePath: ValuePath, message: string): void {
     const { source, errors, overrides } = this.#context;
@@ -65,7 +69,7 @@ export class QuantityReader {
   }
 
   /** Returns undefined after recording an error. */
-  #substituteVariables(raw: unknown, path: ValuePath): unknown {
+  #substituteVariables(raw: unknown, path: ValuePath, subject = 'a count or duration'): unknown {
     if (typeof raw !== 'string') return raw;
     try {
       return interpolateText(parseTemplate(raw), (name) => this.variables.get(name));
@@ -74,7 +78,7 @@ export class QuantityReader {
       if (!(error instanceof MissingVariableError)) errors.add(source.locate(path), (error as Error).message);
       else if (!hasDroppedParts) {
         const definitions = new Map([...this.variables.keys()].map((name) => [name, ['vars', name]]));
-        const problem = `${error.message}: a count or duration can use only variables from \`vars\``;
+        const problem = `${error.message}: ${subject} can use only variables from \`vars\``;
         reportUndefinedVariable(
           { name: error.variable, location: source.locate(path), problem },
           definitions,

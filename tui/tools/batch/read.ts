@@ -23,7 +23,7 @@ export interface BatchReadOptions {
   readonly set: ReadonlyMap<string, unknown>;
 }
 
-const STRUCTURED_EXTENSIONS = ['.yaml', '.yml', '.json'];
+export const STRUCTURED_EXTENSIONS = ['.yaml', '.yml', '.json'];
 
 /** @throws ConcordError BAD_CONFIG with all errors in its details, or USAGE if the file cannot be read */
 export function readBatch(file: string, options: BatchReadOptions): Batch {

@@ -11,14 +11,14 @@ export function formatStepJson(stepResult: StepResult, { file }: Batch): string 
   const { reply, outcome, step, client, expected, reason, runs, lastRunAttempts } = stepResult;
   const { line, column } = step.location;
   const place = `${file}:${line}:${column}`;
-  const stepFields = { step: step.number, client, place, outcome, expected, why: reason, runs, tries: lastRunAttempts };
+  const stepFields = { step: step.number, name: step.title ?? null, client, place, outcome, expected, why: reason, runs, tries: lastRunAttempts };
   return formatJson({ ...toReplyFields(reply, outcome === 'held'), ...redactSecretsDeep(stepFields) });
 }
 
 /** Formats the final object, which presents the batch as one command. `totals` is null if nothing ran. */
 export function formatSummaryJson(reply: Reply, totals: BatchTotals | null): string {
   const result = totals ?? reply.result;
-  const stepKeys = ['step', 'client', 'place', 'outcome', 'expected', 'why', 'runs', 'tries'];
+  const stepKeys = ['step', 'name', 'client', 'place', 'outcome', 'expected', 'why', 'runs', 'tries'];
   const stepFields = Object.fromEntries(stepKeys.map((key) => [key, null]));
   return formatJson({
     ...toReplyFields({ ...reply, result }, reply.ok && (totals?.code ?? 0) === 0),

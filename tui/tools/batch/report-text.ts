@@ -9,7 +9,7 @@ import { truncate } from '../../format/format.js';
 import { escapeHidden, formatValue } from '../../syntax/format-value.js';
 import { wrapText } from '../../terminal/cells.js';
 import { formatElapsed } from './attempt.js';
-import type { Batch } from './batch.js';
+import type { Batch, LeafStep } from './batch.js';
 import { DIFF_LINE_LENGTH_MAX, formatDiff } from './diff.js';
 import type { BatchTotals, StepResult } from './step-result.js';
 
@@ -39,7 +39,7 @@ export function formatStep(stepResult: StepResult, batch: Batch, style: ReportSt
   const width = Math.max(...batch.clients.map(({ name }) => name.length));
   const clientLabel = batch.clients.length > 1 ? `${client.padEnd(width)}  ` : '';
   const isRepeated = step.kind === 'run' && runs > 1 && outcome === 'held';
-  const command = escapeHidden(isRepeated ? step.command.source : reply.command);
+  const command = escapeHidden(formatTitle(step) + (isRepeated ? step.command.source : reply.command));
   const times = runs > 1 ? `  ×${runs}` : '';
   const replyText = outcome === 'held' ? formatShortReply(reply) : '';
   const mark = style.usesGlyphs ? glyph : label;
@@ -99,7 +99,18 @@ export function formatCountOf(count: number, noun: string): string {
   return `${count} ${noun}${count === 1 ? '' : 's'}`;
 }
 
-function formatFailure(stepResult: StepResult, { file, clients }: Batch, style: ReportStyle): string[] {
+/** Describes a failed step on one line. */
+export function describeFailedStep({ reply, reason, step, expected }: StepResult): string {
+  const actual = reply.error === null ? JSON.stringify(reply.result) : `${reply.error.code} ${reply.error.message}`;
+  const expectation = expected === null ? '' : `, expected ${JSON.stringify(expected)}`;
+  return `line ${step.location.line}: ${escapeHidden(formatTitle(step))}${reply.command}: ${reason ?? `${actual}${expectation}`}`;
+}
+
+function formatTitle({ title }: LeafStep): string {
+  return title === undefined ? '' : `${title}: `;
+}
+
+export function formatFailure(stepResult: StepResult, { file, clients }: Batch, style: ReportStyle): string[] {
   const { step, client, reason, difference, runs, lastRunAttempts, reply } = stepResult;
   const { line, column } = step.location;
   const clientLabel = clients.length > 1 ? ` of ${client}` : '';

@@ -106,6 +106,7 @@ const expectSchema = z.unknown().transform((input, context) => {
   return parseNested(expectationSchema, isMap ? input : { equals: input }, context);
 });
 
+const stepFields = { name: nonEmptyString('expected a name for the step').optional() };
 const repeatFields = { repeat: countSchema.optional(), pace: durationSchema.optional() };
 
 /** Schema of a map keyed by variable name. It yields a Map, because `z.record` silently drops `__proto__`. */
@@ -130,6 +131,7 @@ const runStepSchema = z.strictObject({
   within: durationSchema.optional(),
   as: nonEmptyString('expected the name of a client').optional(),
   ...repeatFields,
+  ...stepFields,
 });
 
 const doStepSchema = z.strictObject({
@@ -138,15 +140,16 @@ const doStepSchema = z.strictObject({
   },
   as: nonEmptyString('expected the name of a client').optional(),
   ...repeatFields,
+  ...stepFields,
 });
 
-const barrierStepSchema = z.strictObject({ barrier: nonEmptyString('expected the name of a barrier') });
-const sleepStepSchema = z.strictObject({ sleep: durationSchema });
-const vanishStepSchema = z.strictObject({ vanish: nonEmptyString('expected the name of a client') });
+const barrierStepSchema = z.strictObject({ barrier: nonEmptyString('expected the name of a barrier'), ...stepFields });
+const sleepStepSchema = z.strictObject({ sleep: durationSchema, ...stepFields });
+const vanishStepSchema = z.strictObject({ vanish: nonEmptyString('expected the name of a client'), ...stepFields });
 
 export type RawStep =
   | z.infer<typeof runStepSchema>
-  | { do: RawStep[]; as?: string | undefined; repeat?: number | string | undefined; pace?: number | string | undefined }
+  | { do: RawStep[]; name?: string | undefined; as?: string | undefined; repeat?: number | string | undefined; pace?: number | string | undefined }
   | z.infer<typeof barrierStepSchema>
   | z.infer<typeof sleepStepSchema>
   | z.infer<typeof vanishStepSchema>;

@@ -5,7 +5,7 @@ import type { ParsedCommand } from '../../commands/parser/command-lookup.js';
 import { parseCommand } from '../../commands/parser/parse.js';
 import { executeCommand, executeLine } from '../../commands/runtime/execute.js';
 import { awaitLeader } from '../../commands/runtime/node-resolver.js';
-import { CommandCall, type CommandContext } from '../../connection/command-call.js';
+import { CommandCall, type CommandContext, resolveGroupOrFocus } from '../../connection/command-call.js';
 import { type ClusterStatus, fetchClusterStatus, fetchStatusOnce } from '../../health/cluster-status.js';
 import { isRunningWithArgs, isSuspended } from '../../supervisor/processes.js';
 import type { LocalNode } from '../../supervisor/types.js';
@@ -122,6 +122,12 @@ function inspectProcesses(nodes: readonly LocalNode[], pidByNode: Map<string, nu
       });
   }
   return processes;
+}
+
+/** Returns the Raft group that a step means: that of its `--group`, or else its client's focus. @throws ConcordError */
+export function findStepGroup(command: ParsedCommand, context: CommandContext, signal: AbortSignal): Promise<string> {
+  const { group } = command.flags as { readonly group?: string };
+  return resolveGroupOrFocus(group, createCall(command, context, signal));
 }
 
 function createCall(command: ParsedCommand, context: CommandContext, signal: AbortSignal): CommandCall {

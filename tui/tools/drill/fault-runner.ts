@@ -10,7 +10,7 @@ import { AUTO_SELECTION } from '../../connection/selection.js';
 import type { BatchClock, StepExecutor } from '../batch/attempt.js';
 import type { StepReply } from '../batch/step-result.js';
 import { awaitRecovery, type CleanupEnvironment, type CleanupResult, undoFaults } from './cleanup.js';
-import { type ClusterObservation, type DrillCluster, listNodeIds } from './drill-cluster.js';
+import { type ClusterObservation, type DrillCluster, findStepGroup, listNodeIds } from './drill-cluster.js';
 import { isFault, listTargets } from './fault-commands.js';
 import { FaultLedger } from './fault-ledger.js';
 import { type FaultReport, FaultWitness } from './fault-witness.js';
@@ -103,7 +103,7 @@ export class FaultRunner {
     this.#words.remember(typed, resolved);
     const reply = replies.at(-1) as StepReply;
     const resolvedLine = typed.line.replace(/[\w-]+/g, (word) => idsByWord.get(word)?.join(' ') ?? word);
-    const { group } = this.#cluster;
+    const group = await findStepGroup(typed, context, signal);
     const losses = this.#witnesses.flatMap((witness) =>
       commands.includes(witness.command) ? witness.lostQuorums : [],
     );
@@ -149,12 +149,13 @@ export class FaultRunner {
       const targets = listTargets(command);
       for (const node of targets.length > 0 ? targets : listNodeIds(before)) this.#affectedNodes.add(node);
     }
+    const group = await findStepGroup(command, context, signal);
     this.#ledger.begin(command, before);
     // One interrupt lets the command finish. Otherwise it could take effect after the cleanup has looked for it.
     const reply = await this.#cluster.execute(command, context, this.#forceStop);
     this.#ledger.end(command, reply);
     if (!reply.ok || !isFault(command)) return reply;
-    const witness = new FaultWitness(command, before, this.#cluster.group, this.#elapsed_ms());
+    const witness = new FaultWitness(command, before, group, this.#elapsed_ms());
     this.#addWitness(witness);
     await this.#observeWhile(() => witness.awaitsInjection, signal);
     void this.#watch();

@@ -21,7 +21,7 @@ export interface FaultSigns {
   findEnd(now: ClusterObservation): string | null;
 }
 
-/** `before` is the cluster just before the command, and `group` the Raft group under load. */
+/** `before` is the cluster just before the command, and `group` the Raft group that its step meant. */
 export function defineSigns(command: FaultCommand, before: ClusterObservation, group: string): FaultSigns {
   const [node = ''] = listTargets(command);
   const old = before.processes?.get(node);

@@ -26,7 +26,7 @@ export interface FaultReport {
   readonly verified: boolean;
   /** What the runner observed. */
   readonly evidence: string;
-  /** The Raft group under load. */
+  /** The Raft group that the step meant. */
   readonly group: string;
   /** The group's leader before the fault; null if it had none. */
   readonly old_leader: string | null;

@@ -12,7 +12,7 @@ import {
 } from '../../commands/runtime/node-resolver.js';
 import type { CommandContext } from '../../connection/command-call.js';
 import type { BatchClock } from '../batch/attempt.js';
-import { type ClusterObservation, type DrillCluster, listNodeIds, listStates } from './drill-cluster.js';
+import { type ClusterObservation, type DrillCluster, findStepGroup, listNodeIds, listStates } from './drill-cluster.js';
 import { isFault } from './fault-commands.js';
 import { RESOURCE_NAME } from './load.js';
 
@@ -84,6 +84,7 @@ export class NodeWords {
   async #find(word: NodeWord, command: ParsedCommand, context: CommandContext, signal: AbortSignal): Promise<string[]> {
     const cluster = this.#cluster;
     if (word === 'leader') return [await cluster.findLeader(command, context, signal)];
+    const group = await findStepGroup(command, context, signal);
     const deadline = this.#clock.now() + (command.flags.timeout ?? context.options.timeout_ms);
     for (;;) {
       const observation = await cluster.observe();
@@ -91,12 +92,12 @@ export class NodeWords {
         word === 'all'
           ? listAll(command, observation)
           : word === 'follower'
-            ? listFollowers(observation.status, cluster.group).slice(0, 1)
+            ? listFollowers(observation.status, group).slice(0, 1)
             : await this.#findOwner(observation, signal);
       if (ids.length > 0) return ids;
       if (signal.aborted) throw new ConcordError('CANCELLED', 'the command was cancelled', { definite: true });
       if (this.#clock.now() >= deadline)
-        throw new ConcordError('NOT_RUNNING', `nothing was done: no node that responds ${describePart(word, cluster)}`);
+        throw new ConcordError('NOT_RUNNING', `nothing was done: no node that responds ${describePart(word, group)}`);
       await this.#clock.sleep(POLL_INTERVAL_MS, signal);
     }
   }
@@ -111,7 +112,7 @@ function splitByNode(command: ParsedCommand): ParsedCommand[] {
   return listSeveralNodes(command)?.map((node) => ({ ...command, arguments: { node } }) as ParsedCommand) ?? [command];
 }
 
-function describePart(word: NodeWord, { group }: DrillCluster): string {
+function describePart(word: NodeWord, group: string): string {
   if (word === 'all') return 'is left';
   return word === 'follower' ? `follows a leader of ${group}` : `owns the key ${RESOURCE_NAME}`;
 }

@@ -1,26 +1,23 @@
 /** The subcommand `concord drill` and its options. */
 import { Command } from 'commander';
-import { addGlobalOptions } from '../../config/global-options.js';
+import { addBatchFileOptions, type BatchFileOptions } from '../batch/options.js';
 
-export interface DrillOptions {
-  /** Path of the file for the results as JUnit XML; null writes no such file. */
-  readonly junit: string | null;
+export interface DrillOptions extends BatchFileOptions {
   readonly recordings: string;
   /** If true, the drill runs in the TUI. */
   readonly watch: boolean;
 }
 
-export const DRILL_DEFAULTS: DrillOptions = { junit: null, recordings: '.', watch: false };
+export const DRILL_DEFAULTS: DrillOptions = { set: new Map(), junit: null, recordings: '.', watch: false };
 
 export function createDrillCommand(): Command {
   const command = new Command('drill')
     .description('inject faults into a cluster under load, and check its guarantees')
     .argument('<file...>', 'batch files that describe the faults: YAML or JSON, or names of included drills')
     .option('--watch', 'show one drill in the TUI (default cluster: a temporary one); quitting returns its exit code')
-    .option('--junit <file>', 'write the results to this file as JUnit XML')
     .option('--recordings <folder>', 'directory for the recordings of the drills (default: the current directory)')
     .addHelpText('after', `\n${DRILL_HELP}`);
-  return addGlobalOptions(command);
+  return addBatchFileOptions(command);
 }
 
 const DRILL_HELP = [

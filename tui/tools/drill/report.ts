@@ -6,8 +6,9 @@ import { formatList } from '../../syntax/names.js';
 import { joinShellWords } from '../../syntax/shell-command.js';
 import { wrapText } from '../../terminal/cells.js';
 import { formatElapsed } from '../batch/attempt.js';
+import type { JunitCase, JunitSuite } from '../batch/junit.js';
 import { formatCountOf } from '../batch/report-text.js';
-import { createSyntheticReply, type StepResult } from '../batch/step-result.js';
+import { createSyntheticReply } from '../batch/step-result.js';
 import { type DrillFindings, isUpheld } from './checker.js';
 import { type CleanupResult, describeLeftover } from './cleanup.js';
 import type { FaultReport } from './fault-witness.js';
@@ -113,40 +114,13 @@ export function formatDrillJson(result: DrillResult): string {
   });
 }
 
-export function describeFailedStep({ reply, reason, step, expected }: StepResult): string {
-  const actual = reply.error === null ? JSON.stringify(reply.result) : `${reply.error.code} ${reply.error.message}`;
-  const expectation = expected === null ? '' : `, expected ${JSON.stringify(expected)}`;
-  return `line ${step.location.line}: ${reply.command}: ${reason ?? `${actual}${expectation}`}`;
-}
-
-export interface DrillError {
-  readonly drill: string;
-  readonly file: string;
-  readonly error: string;
-}
-
-/** Formats drills as JUnit XML, with a test suite for each drill and a test case for each of its checks. */
-export function formatJunit(drills: readonly (DrillResult | DrillError)[]): string {
-  const suites = drills.map((drill) => {
-    const name = quoteAttribute(drill.drill);
-    if ('error' in drill) {
-      const errorElement = `<error message=${quoteAttribute(drill.error)}/>`;
-      return `  <testsuite name=${name} tests="1" failures="0" errors="1" time="0">\n    <testcase classname=${name} name="played">${errorElement}</testcase>\n  </testsuite>`;
-    }
-    const checks = listChecks(drill);
-    const cases = checks.map(({ name: check, passed, detail, isEvidence }) => {
-      const start = `    <testcase classname=${name} name=${quoteAttribute(check)} time="0"`;
-      if (!passed) return `${start}><failure message=${quoteAttribute(detail)}/></testcase>`;
-      return isEvidence ? `${start}><system-out>${escapeXml(detail)}</system-out></testcase>` : `${start}/>`;
-    });
-    const failures = checks.filter(({ passed }) => !passed).length;
-    const time = (drill.ms / 1000).toFixed(3);
-    const openingTag = `  <testsuite name=${name} tests="${checks.length}" failures="${failures}" errors="0" time="${time}">`;
-    return [openingTag, ...cases, '  </testsuite>'].join('\n');
-  });
-  return ['<?xml version="1.0" encoding="UTF-8"?>', '<testsuites name="drills">', ...suites, '</testsuites>', ''].join(
-    '\n',
+/** Returns a test case for each check of the drill. */
+export function toJunitSuite(result: DrillResult): JunitSuite {
+  const cases = listChecks(result).map(
+    ({ name, passed, detail, isEvidence }): JunitCase =>
+      passed ? { name, outcome: 'passed', text: isEvidence ? detail : '' } : { name, outcome: 'failure', message: detail },
   );
+  return { name: result.drill, ms: result.ms, cases };
 }
 
 function listChecks(result: DrillResult): DrillCheck[] {
@@ -200,15 +174,4 @@ function listCleanupChecks({ undone, not_undone }: CleanupResult): DrillCheck[] 
   const passed = not_undone.length === 0;
   const detail = escapeHidden((passed ? undone : not_undone.map(describeLeftover)).join('; '));
   return [{ name: 'cleanup', passed, detail, isEvidence: true }];
-}
-
-function quoteAttribute(text: string): string {
-  return `"${escapeXml(text)}"`;
-}
-
-/** Escapes text for an XML element or attribute, replacing characters that XML does not allow. */
-function escapeXml(text: string): string {
-  // biome-ignore lint/suspicious/noControlCharactersInRegex: XML has no way to write them.
-  const clean = text.replace(/[\u0000-\u0008\u000b\u000c\u000e-\u001f\ufffe\uffff]|\p{Surrogate}/gu, '\uFFFD');
-  return clean.replace(/[&<>"\n\r\t]/g, (character) => `&#${character.charCodeAt(0)};`);
 }

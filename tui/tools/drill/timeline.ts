@@ -1,13 +1,14 @@
 /** Runs the steps of a drill, verifies their faults, and undoes the faults however the steps end. */
 import type { BatchClock } from '../batch/attempt.js';
 import type { Batch } from '../batch/batch.js';
+import { describeFailedStep } from '../batch/report-text.js';
 import { runBatch } from '../batch/run-batch.js';
 import type { StepReply, StepResult } from '../batch/step-result.js';
 import type { BatchSessions } from '../batch/target.js';
 import { createLiteralTemplate } from '../batch/template.js';
 import type { DrillCluster } from './drill-cluster.js';
 import { FaultRunner } from './fault-runner.js';
-import { type DrillResult, describeFailedStep } from './report.js';
+import type { DrillResult } from './report.js';
 
 export interface DrillEnvironment {
   readonly sessions: Pick<BatchSessions, 'context' | 'vanish'>;

@@ -281,7 +281,7 @@ export const CLUSTER_COMMANDS = {
     returns: '{group, from, to, term}',
     help: 'transfer the leadership of a Raft group to a node',
     details:
-      'The target node must be up and caught up. With --all, the result is an array. The cluster can move the leadership again to balance the leaders: to keep all of them off a node, use `drain`.\n`from`, `to`: the previous and the new leader.',
+      'The target node must be up and caught up. If it already leads the group, the command succeeds and changes nothing. With --all, the result is an array. The cluster can move the leadership again to balance the leaders: to keep all of them off a node, use `drain`.\n`from`, `to`: the previous and the new leader.',
     failsIf: 'a Raft group has no leader, so that --all passes over it',
     examples: ['transfer n2', 'transfer n1 --group c', 'transfer n3 --all'],
     format: 'record',
@@ -289,7 +289,7 @@ export const CLUSTER_COMMANDS = {
     successText: (result, { arguments: { node } }) =>
       Array.isArray(result)
         ? `transferred the leadership of ${pluralize(result.length, 'group')} to ${node}`
-        : `${result.to} is now the leader of ${result.group}`,
+        : `${result.to} is ${result.from === result.to ? 'already' : 'now'} the leader of ${result.group}`,
   }),
   add: defineCommand({
     section: 'cluster',
@@ -416,8 +416,14 @@ async function transferLeadership(
   const transferGroup = async (group: string) => {
     const leader = findLeaderId(status, group);
     if (leader === null) throw new ConcordError('NO_LEADER', `${group} has no leader`, { details: { group } });
-    const receipt = await cluster.admin('transfer', { group, to }, call.callOptions(leader));
-    return outcomeOf(receipt, receipt.value as LeaderTransferResult);
+    try {
+      const receipt = await cluster.admin('transfer', { group, to }, call.callOptions(leader));
+      return outcomeOf(receipt, receipt.value as LeaderTransferResult);
+    } catch (error) {
+      // The node's own response shows that it still leads the group, which the status alone does not.
+      if (!(error instanceof ConcordError) || error.code !== 'ALREADY') throw error;
+      return { result: { group, from: to, to, term: findLeader(status, group)?.state.term ?? 0 }, node: to };
+    }
   };
   const notes = toNotesField(getTransferNotes(status, to, all === true));
   if (all !== true) {

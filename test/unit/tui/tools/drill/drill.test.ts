@@ -15,10 +15,11 @@ import {
   type DrillResult,
   formatDrillJson,
   formatDrillText,
-  formatJunit,
   hasPassed,
   listFailures,
+  toJunitSuite,
 } from '../../../../../tui/tools/drill/report.js';
+import { formatJunit } from '../../../../../tui/tools/batch/junit.js';
 import { stub } from '../../../../support/stub.js';
 
 /** Builds a successful call that starts at `started_ms` and returns `value` 1 ms later. */
@@ -235,7 +236,7 @@ describe('drill report', () => {
       undone: [],
       not_undone: [],
     });
-    expect(formatJunit([verified])).to.include('"fault 1" time="0"><system-out>kill leader: n1 &#60;ended&#62;<');
+    expect(formatJunit('drills', [toJunitSuite(verified)])).to.include('"fault 1" time="0"><system-out>kill leader: n1 &#60;ended&#62;<');
   });
 
   it('wraps long evidence at the full width of a narrow terminal', () => {
@@ -296,9 +297,9 @@ describe('drill report', () => {
   });
 
   it('writes JUnit XML and escapes special characters in names and errors', () => {
-    const xml = formatJunit([
-      { ...result, allowed_ms: 10 },
-      { drill: 'a<b', file: 'x', error: 'no "n1"\n\u0007' },
+    const xml = formatJunit('drills', [
+      toJunitSuite({ ...result, allowed_ms: 10 }),
+      { name: 'a<b', ms: 0, cases: [{ name: 'played', outcome: 'error', message: 'no "n1"\n\u0007' }] },
     ]);
     expect(xml).to.include('<testsuite name="leader-killed" tests="6" failures="1" errors="0" time="12.345">');
     expect(xml).to.include('<testsuite name="a&#60;b" tests="1" failures="0" errors="1" time="0">');
