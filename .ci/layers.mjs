@@ -72,7 +72,7 @@ export const LAYERS = {
   ],
   'tui/commands': ['runtime', 'parser', 'definitions'],
   'tui/screen': ['*', 'view recording', 'state', 'browser editor'],
-  'tui/tools': ['drill dashboard doctor with-lock bench', 'batch'],
+  'tui/tools': ['drill dashboard doctor bench', 'batch', 'with-lock'],
   'tui/tools/bench': ['*', 'load', 'measurement'],
 };
 

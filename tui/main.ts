@@ -10,6 +10,8 @@ import { EXIT } from './line-mode/exit-code.js';
 import { runCommandLines, runStdin } from './line-mode/line-mode.js';
 import { applyReportStyle, finishOutput, standardError, standardOutput } from './line-mode/standard-streams.js';
 import { tryOr } from './platform/control-flow.js';
+// Saves the environment before the TUI sets `NODE_ENV=production`, which the apps of a batch must not inherit.
+import './platform/inherited-environment.js';
 import { hasFullScreenTerminal } from './terminal/environment.js';
 
 /** Opens the TUI if both stdin and stdout are a TTY, and line mode otherwise. */

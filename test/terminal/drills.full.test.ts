@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { stopLocalCluster } from '../../tui/supervisor/attach.js';
 import { findFreeAddresses } from '../../tui/supervisor/ports.js';
+import { readCommandLine } from '../../tui/supervisor/processes.js';
 import { startTestCluster } from '../../tui/testing.js';
 import { CLI_PROGRAM } from '../support/processes/programs.js';
 import { PseudoTerminal } from '../support/tui/pseudo-terminal.js';
@@ -109,6 +110,19 @@ describe('drills and batches in the TUI', function () {
     await type(readExample('batches.md', 'Running a batch in the TUI', 'text'), 'concord  run jobs');
     await terminal.until('the report', () => /concord {2}mine[\s\S]*5 of 6 steps/.test(terminal.text()));
     expect(terminal.text()).to.include('+ 6');
+  });
+
+  it("shows an app's output in `tail`, without the TUI's NODE_ENV, and ends the app after Ctrl-C", async () => {
+    const run = `printf '\\033[2Jmode=%s.\\n' "$NODE_ENV"; echo $$ > pid; sleep 300`;
+    writeBatch('app.yaml', { apps: { api: { run } }, steps: [{ sleep: '5m' }] });
+    await openLocalCluster();
+    await type('run app.yaml', 'sleep 300000ms');
+    await type('tail api', 'api: output');
+    await terminal.waitForText(`api mode=${process.env['NODE_ENV'] ?? ''}.`);
+    await type('panel', 'sleep 300000ms');
+    terminal.sendKeys(CTRL_C);
+    await terminal.waitForText('0 of 1 step passed');
+    expect(readCommandLine(Number(readFileSync(join(directory, 'pid'), 'utf8')))).to.equal(null);
   });
 
   it('injects faults without --faults, and runs the finally steps after Ctrl-C and after quitting', async () => {

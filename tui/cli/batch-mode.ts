@@ -20,7 +20,7 @@ import type { JunitSuite } from '../tools/batch/junit.js';
 import { BATCH_DEFAULTS, type BatchOptions } from '../tools/batch/options.js';
 import { readBatch } from '../tools/batch/read.js';
 import { formatStepJson, formatSummaryJson } from '../tools/batch/report-json.js';
-import { StepCases } from '../tools/batch/report-junit.js';
+import { StepCases, toAppCase } from '../tools/batch/report-junit.js';
 import {
   formatBatchErrors,
   formatBatchHeader,
@@ -30,10 +30,10 @@ import {
   formatStepNotes,
   type ReportStyle,
 } from '../tools/batch/report-text.js';
-import { runBatch } from '../tools/batch/run-batch.js';
+import { runBatchWithApps } from '../tools/batch/run-batch.js';
 import { type BatchTotals, createSyntheticReply } from '../tools/batch/step-result.js';
 import { BatchSessions, chooseTarget, describeTarget } from '../tools/batch/target.js';
-import { JunitReport } from './junit-report.js';
+import { errorCase, JunitReport } from './junit-report.js';
 
 const NON_TTY_COLUMNS = 100;
 
@@ -106,8 +106,8 @@ async function runOneBatch(batch: Batch, given: GlobalOptions): Promise<BatchVer
   const target = chooseTarget(batch.target, options);
   const place = createPlace({ ...options.place, ...placeOf(target, batch, options.place) });
   const style = detectReportStyle(process.stdout, options.ascii);
-  const { interrupt, forceStop, stopListening } = listenForInterrupts();
   const sessions = createSessions(batch, target, { ...options, place });
+  const { interrupt, forceStop, stopListening } = listenForInterrupts();
   if (!options.json) await out.writeLine(formatBatchHeader(batch, describeTarget(target)));
   let code: number = EXIT.ok;
   const execute: StepExecutor = async (command, context, signal) => {
@@ -127,7 +127,7 @@ async function runOneBatch(batch: Batch, given: GlobalOptions): Promise<BatchVer
   let totals: BatchTotals;
   try {
     await openSessions(sessions, target, interrupt);
-    totals = await runBatch(batch, {
+    totals = await runBatchWithApps(batch, sessions.apps, {
       context: (client) => sessions.context(client),
       vanish: (client) => sessions.vanish(client),
       report: (stepResult) => {
@@ -153,12 +153,16 @@ async function runOneBatch(batch: Batch, given: GlobalOptions): Promise<BatchVer
       .catch((error: unknown) => stderr.writeLine(`cleanup after the batch failed: ${(error as Error).message}`));
     stopListening();
   }
-  // A closed output stops the batch without a failed step.
-  const isCutShort = out.closed && totals.held < totals.steps;
+  // A closed pipe stops the batch with exit code 0.
+  const cutShort = out.closed && totals.held < totals.steps ? [errorCase('standard output was closed')] : [];
   return {
     // A signal during the cleanup must also keep the next file from running.
-    code: interrupt.aborted ? EXIT.interrupted : Math.max(code, totals.code, isCutShort ? EXIT.failed : EXIT.ok),
-    suite: { name: batch.name, ms: totals.ms, cases: cases.list() },
+    code: interrupt.aborted ? EXIT.interrupted : Math.max(code, totals.code),
+    suite: {
+      name: batch.name,
+      ms: totals.ms,
+      cases: [...cases.list(), ...(totals.apps ?? []).map(toAppCase), ...cutShort],
+    },
   };
 }
 
@@ -184,14 +188,14 @@ export function listenForInterrupts(): { interrupt: AbortSignal; forceStop: Abor
   return { interrupt: interrupt.signal, forceStop: forceStop.signal, stopListening };
 }
 
+/** @throws ConcordError NOT_ALLOWED */
 export function createSessions(
   batch: Batch,
   target: BatchTarget,
   options: GlobalOptions,
   borrowed?: ClusterHandle,
 ): BatchSessions {
-  const ttls = new Map(batch.clients.map(({ name, ttl_ms }) => [name, ttl_ms]));
-  return new BatchSessions(target, options, (client) => ttls.get(client) ?? null, borrowed);
+  return new BatchSessions(batch, target, options, borrowed);
 }
 
 /** Connects to the target cluster, or returns early if `signal` aborts. @throws ConcordError */

@@ -39,7 +39,7 @@ import {
 } from './batch-mode.js';
 import { JunitReport } from './junit-report.js';
 
-const RECORDER_CLIENT_NAME = 'witness';
+const RECORDER_CLIENT_NAME = 'drill:witness';
 
 const TIME_COLUMN_WIDTH = 8;
 
@@ -152,6 +152,8 @@ export async function recordDrill(
     return result && { result, recording: recorder.finish(batch.name, listFailures(result)) };
   } finally {
     recorder.close();
+    // After an error, `--watch` keeps the sessions open until the user quits.
+    await sessions.apps.close();
   }
 }
 

@@ -61,6 +61,6 @@ export class JunitReport {
   }
 }
 
-function errorCase(message: string): JunitCase {
+export function errorCase(message: string): JunitCase {
   return { name: 'played', outcome: 'error', message };
 }

@@ -12,7 +12,7 @@ import { createEvent } from '../screen/state/screen-state.js';
 import type { Batch, BatchTarget } from '../tools/batch/batch.js';
 import { readBatch } from '../tools/batch/read.js';
 import { formatBatchSummary, formatStep, formatStepNotes, type ReportStyle } from '../tools/batch/report-text.js';
-import { runBatch } from '../tools/batch/run-batch.js';
+import { runBatchWithApps } from '../tools/batch/run-batch.js';
 import type { StepResult } from '../tools/batch/step-result.js';
 import { type BatchSessions, DEFAULT_TEMP_TARGET, describeTarget } from '../tools/batch/target.js';
 import { parseTypedValue } from '../tools/batch/template.js';
@@ -127,6 +127,7 @@ export async function openSessions(
 ): Promise<void> {
   console.print(`${batch.name} on ${clusterName}`, 'plain');
   console.onProgress(target.kind === 'temp' ? 'starting the cluster' : 'connecting');
+  sessions.apps.watchOutput(console.showAppOutput);
   await sessions.open(target, console.signal);
   if (console.signal.aborted) throw cancelledError();
 }
@@ -162,7 +163,7 @@ export async function showDrill(
 }
 
 async function showBatch(batch: Batch, sessions: BatchSessions, console: BatchConsole): Promise<CommandOutcome> {
-  const totals = await runBatch(batch, {
+  const totals = await runBatchWithApps(batch, sessions.apps, {
     context: (client) => sessions.context(client),
     vanish: (client) => sessions.vanish(client),
     onStepStart: (line) => startStep(console, line),

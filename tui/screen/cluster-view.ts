@@ -168,6 +168,7 @@ export class ClusterView {
       print: (text, tone) =>
         store.dispatch({ kind: 'output', change: { do: 'note', text, tone, isStep: true } }, 'soon'),
       addEvent: (event) => store.dispatch({ kind: 'event', event }, 'soon'),
+      showAppOutput: (lines) => store.dispatch({ kind: 'app-lines', lines }, 'soon'),
       keepRecording: (recording) => {
         this.#lastDrill = recording;
       },

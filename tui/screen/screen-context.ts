@@ -6,7 +6,7 @@ import type { CommandOutcome } from '../connection/command-call.js';
 import type { GroupDisplay } from '../connection/selection.js';
 import type { LocalNode } from '../supervisor/types.js';
 import type { Recording } from './recording/recording.js';
-import type { Confirmation, NewEvent } from './state/screen-state.js';
+import type { AppLine, Confirmation, NewEvent } from './state/screen-state.js';
 
 export interface PromptGrammar {
   /** Returns the completions at `cursor`, a UTF-16 index into `line`. An empty line yields all commands. */
@@ -59,6 +59,8 @@ export interface BatchConsole extends TaskControls {
   columns(): number;
   print(text: string, tone: 'plain' | 'good' | 'warn'): void;
   addEvent(event: NewEvent): void;
+  /** Replaces the lines of apps that `tail` shows. */
+  showAppOutput(lines: readonly AppLine[]): void;
   /** Makes `recording` the one that `replay` opens by default. */
   keepRecording(recording: Recording): void;
   /** Displays the cluster of `context` while `job` runs, and then the previous cluster. Settles like `job`. */

@@ -89,6 +89,7 @@ export class ViewCommands {
   /** Uses only what the screen displays, so that it never waits, and works in a rewind. @throws ConcordError */
   #resolveNode(name: string): string | null {
     const state = this.#getDisplayed();
+    if (state.appLines.some((line) => line.name === name || line.app === name)) return name;
     const isWord = isNodeWord(name) && ownValue(state.nodes, name) === undefined;
     if (isWord && name === 'all') return null;
     const id = (isWord ? findDisplayedNode(name, state) : undefined) ?? name;

@@ -82,8 +82,7 @@ describe('concord drill', function () {
     it("passes the manual's drill, whose `leader` leads the drill's queue and not the default queue", async () => {
       const manual = readFileSync(new URL('../../../../tui/docs/drills.md', import.meta.url), 'utf8');
       const [, example = ''] = /## Writing a drill\n[\s\S]*?```yaml\n([\s\S]*?)```/.exec(manual) ?? [];
-      const lead = (node: string, queue: string) =>
-        `  - { run: transfer ${node} --group ${queue}, within: 30s }\n`;
+      const lead = (node: string, queue: string) => `  - { run: transfer ${node} --group ${queue}, within: 30s }\n`;
       const { code, text } = await drill(
         example.replace('steps:\n', `$&${lead('n1', 'drill')}${lead('n3', 'default')}`),
         ['--json'],

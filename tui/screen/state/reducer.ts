@@ -63,6 +63,7 @@ export type UiAction =
   /** Opens the node panes, and drops the lines that were read from log files. */
   | { readonly kind: 'tail'; readonly options: TailOptions }
   | { readonly kind: 'log-lines'; readonly lines: readonly LogLine[] }
+  | { readonly kind: 'app-lines'; readonly lines: ScreenState['appLines'] }
   | { readonly kind: 'browser'; readonly action: BrowserAction }
   /** Rewinds the display to the time `at`; null returns to the live view. */
   | { readonly kind: 'stand'; readonly at: number | null }
@@ -81,6 +82,7 @@ const UI_ACTION_KINDS: ReadonlySet<string> = new Set<UiAction['kind']>([
   'open',
   'tail',
   'log-lines',
+  'app-lines',
   'browser',
   'stand',
   'earlier',
@@ -215,7 +217,7 @@ function applyAction(state: ScreenState, action: ScreenAction, stamp: ActionTime
     case 'output':
       return reduceOutput(state, action.change, stamp.at);
     case 'clear':
-      return { ...state, output: state.output.filter(isPending), scroll: 0 };
+      return { ...state, output: state.output.filter(isPending), appLines: [], scroll: 0 };
     case 'scroll':
       return scrollTo(state, action.to);
     case 'edit':
@@ -232,6 +234,8 @@ function applyAction(state: ScreenState, action: ScreenAction, stamp: ActionTime
       return { ...state, open: 'logs', logs: { ...action.options, lines: [] }, scroll: 0 };
     case 'log-lines':
       return addLogLines(state, action.lines);
+    case 'app-lines':
+      return { ...state, appLines: action.lines };
     case 'browser':
       return { ...state, browser: reduceBrowser(state.browser, action.action, state) };
     case 'log':

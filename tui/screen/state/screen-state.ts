@@ -144,9 +144,19 @@ export interface NodeLine extends NodeSentence {
   readonly wall: number;
 }
 
+/** A line of output of an app of a batch or drill. */
+export interface AppLine {
+  /** The name of the app's copy, such as `worker-1`. */
+  readonly name: string;
+  /** The name that all copies share, such as `worker`. */
+  readonly app: string;
+  readonly wall: number;
+  readonly text: string;
+}
+
 /** What `tail` shows. */
 export interface TailOptions {
-  /** null for all nodes. */
+  /** A node or an app; null for all of them. */
   readonly node: string | null;
   /** `group`: sentences about the displayed Raft group. `all`: about every group. `raw`: the lines of the log files. */
   readonly content: 'group' | 'all' | 'raw';
@@ -291,6 +301,8 @@ export interface ScreenState {
   readonly open: PanelName | null;
   /** The options of `tail`, and the lines that it has read from the nodes' log files, oldest first. */
   readonly logs: TailOptions & { readonly lines: readonly LogLine[] };
+  /** The last lines of the apps of the latest batch or drill, oldest first. */
+  readonly appLines: readonly AppLine[];
   readonly browser: BrowserState;
   /** The latest Raft log entries of the focused group, while the Raft panel is open. */
   readonly log: readonly Readonly<Record<string, unknown>>[];
@@ -314,6 +326,7 @@ const UI_FIELDS = [
   'help',
   'open',
   'logs',
+  'appLines',
   'browser',
   'past',
 ] as const;
@@ -362,6 +375,7 @@ export function initialScreenState(title: string, readonly: boolean, now: number
     help: false,
     open: null,
     logs: { node: null, content: 'group', lines: [] },
+    appLines: [],
     browser: initialBrowserState(),
     log: [],
     messages: [],

@@ -1,10 +1,10 @@
-/** Draws what `tail` shows, newest line last: a pane under each node's card, or else one list. */
+/** Draws what `tail` shows, newest line last: a pane for each node and one for the apps, or else one list. */
 import { formatTimeWithMs } from '../../format/format.js';
 import type { LogLine } from '../../health/log-tail.js';
 import { formatLogMessage } from '../../health/log-view.js';
 import { displayWidth, fitToWidth, wrapText } from '../../terminal/cells.js';
 import type { ScrollRange } from '../state/browser-input.js';
-import type { NodeLine, ScreenState } from '../state/screen-state.js';
+import { type NodeLine, SCREEN_LIMITS, type ScreenState } from '../state/screen-state.js';
 import { focusedGroup, isStatusForbidden, scrolledState, sortedNodes } from '../state/selectors.js';
 import { BOX_FRAME_WIDTH, drawBox } from './box.js';
 import { type ScreenLayout, WIDE_CARD_WIDTH_MIN, widthAt } from './layout.js';
@@ -16,6 +16,7 @@ const FRAME_ROWS = 2;
 /** The cells of a border that a caption cannot use. */
 export const CAPTION_MARGIN = 5;
 const LINE_ROWS_MAX = 4;
+const APP_PANE_SHARE = 1 / 3;
 /** The warnings of a node's log that the sentence `lost contact with n2` already covers. */
 const CONTACT_WARNING = /^peer (down|unreachable)\b/;
 
@@ -87,19 +88,38 @@ function nameDisplayedGroup(state: ScreenState): string {
 
 function buildPanes(state: ScreenState, { mode, columns }: ScreenLayout): Pane[] {
   const { node, content } = state.logs;
-  const lines = selectLines(state);
+  const isOneList = mode !== 'cards' || node !== null || content === 'raw';
+  const appLines = selectAppLines(state);
+  const lines = [...selectLines(state), ...(isOneList ? appLines : [])];
+  if (isOneList && appLines.length > 0) lines.sort((a, b) => a.wall - b.wall);
+  const appPane = (title: string, width: number) => ({
+    title,
+    width,
+    rows: lineRows(appLines, ['node'], width, isOneList),
+  });
+  if (node !== null && appLines.length > 0) return [appPane(`${node}: output`, columns)];
+  const appWidth = isOneList || appLines.length === 0 ? 0 : Math.floor(columns * APP_PANE_SHARE);
   const subject = content === 'raw' ? 'log files' : content === 'all' ? 'all groups' : nameDisplayedGroup(state);
   const emptyText = content !== 'raw' && isStatusForbidden(state) ? FORBIDDEN_PANEL_TEXT : 'nothing yet';
-  const isOneList = mode !== 'cards' || node !== null || content === 'raw';
   const ids = isOneList ? [node] : sortedNodes(state).map(({ id }) => id);
-  return ids.map((id, index) => {
-    const width = widthAt(index, ids.length, columns);
+  const panes = ids.map((id, index) => {
+    const width = widthAt(index, ids.length, columns - appWidth);
     const own = lines.filter((line) => id === null || line.node === id);
     const labels = [...(id === null ? (['node'] as const) : []), ...(content === 'all' ? (['group'] as const) : [])];
     const emptyRows = wrapText(emptyText, width - BOX_FRAME_WIDTH, LINE_ROWS_MAX).map((line) => [dim(line)]);
     const rows = own.length === 0 ? emptyRows : lineRows(own, labels, width, isOneList);
     return { title: `${id ?? 'all nodes'}: ${subject}`, width, rows };
   });
+  return appWidth === 0 ? panes : [...panes, appPane('apps', appWidth)];
+}
+
+function selectAppLines({ appLines, logs: { node }, past, wall }: ScreenState): NodeLine[] {
+  return appLines
+    .filter(
+      (line) => (node === null || node === line.name || node === line.app) && (past === null || line.wall <= wall),
+    )
+    .slice(-SCREEN_LIMITS.log_lines_max)
+    .map((line) => ({ node: line.name, wall: line.wall, group: '', text: line.text, tone: 'plain', rank: null }));
 }
 
 /** Returns the sentences with the warnings of the log files, or else all lines of the log files. */

@@ -11,6 +11,7 @@ export interface Batch {
   readonly target: BatchTarget;
   readonly drill: DrillSettings;
   readonly clients: readonly BatchClient[];
+  readonly apps: readonly BatchApp[];
   /** If true, the commands are independent, so a client continues after a failed step. */
   readonly continueOnFailure: boolean;
 }
@@ -46,6 +47,20 @@ export interface BatchClient {
   readonly steps: readonly BatchStep[];
   /** Cleanup steps, which run last even if an earlier step failed. */
   readonly finally: readonly BatchStep[];
+}
+
+/** One copy of a user's program that runs beside the steps. */
+export interface BatchApp {
+  /** The copy's name, which is also its client ID. */
+  readonly name: string;
+  /** The key in `apps`, which all copies share. */
+  readonly app: string;
+  /** A command line for the shell. */
+  readonly command: string;
+  readonly directory: string;
+  readonly env: Readonly<Record<string, string>>;
+  /** If true, the app must exit by itself with code 0. Otherwise it must run until it is stopped. */
+  readonly exits: boolean;
 }
 
 export type BatchStep = RunStep | DoStep | BarrierStep | SleepStep | VanishStep;

@@ -62,7 +62,8 @@ class StepCompiler {
 
   compileList(raw: readonly RawStep[], path: ValuePath, scope: StepScope): BatchStep[] {
     return raw.map((rawStep, i) => {
-      const own = rawStep.name === undefined ? [] : [this.#context.quantities.readText(rawStep.name, [...path, i, 'name'])];
+      const own =
+        rawStep.name === undefined ? [] : [this.#context.quantities.readText(rawStep.name, [...path, i, 'name'])];
       const names = [...scope.names, ...own];
       const step = this.#compileStep(rawStep, [...path, i], { ...scope, names });
       return step.kind === 'do' || names.length === 0 ? step : { ...step, title: names.join(': ') };

@@ -14,6 +14,7 @@ import {
   type DrillSettings,
   flattenSteps,
 } from './batch.js';
+import { compileApps } from './compile-apps.js';
 import { compileSteps } from './compile-steps.js';
 import { BATCH_LIMITS } from './limits.js';
 import { DEFAULT_CLIENT_NAME, formatStepLimitError } from './plain-batch.js';
@@ -45,6 +46,7 @@ export function compileBatch(raw: RawBatch, context: CompileContext): Batch {
     target: compileTarget(raw, context),
     drill,
     clients,
+    apps: compileApps(raw, clients, quantities, context),
     continueOnFailure: false,
   };
 }

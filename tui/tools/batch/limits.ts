@@ -8,6 +8,11 @@ export const BATCH_LIMITS = {
   runs_max: 1_000_000,
   /** Maximum number of clients, including the copies that `count` creates. Every client connects to every node. */
   clients_max: 64,
+  /** Maximum number of apps, including the copies that `count` creates. Each has a watchdog process. */
+  apps_max: 32,
+  /** The number of lines of output that are kept for each copy of an app. */
+  app_lines_max: 100,
+  app_line_length_max: 1000,
   nesting_depth_max: 8,
   variables_max: 200,
   /** Maximum total size of one client's captured variables, as computed by `estimateBytes`. */

@@ -35,7 +35,7 @@ export function parsePlainBatch(text: string, file: string, errors: BatchErrors)
   if (steps.length > BATCH_LIMITS.steps_max)
     errors.add(steps[BATCH_LIMITS.steps_max]?.location ?? { line: 1, column: 1 }, formatStepLimitError());
   const client = { name: DEFAULT_CLIENT_NAME, variables: new Map(), ttl_ms: null, steps, finally: [] };
-  const rest = { drill: DEFAULT_DRILL_SETTINGS, clients: [client], continueOnFailure: true };
+  const rest = { drill: DEFAULT_DRILL_SETTINGS, clients: [client], apps: [], continueOnFailure: true };
   return { file, name: basename(file, extname(file)), target: { kind: 'local' }, ...rest };
 }
 

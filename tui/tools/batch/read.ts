@@ -149,6 +149,6 @@ function hintForUnknownKey(key: string, path: readonly PropertyKey[]): string {
 const CONDITION_KEYS = ['error', 'empty', 'field', 'equals', 'not', 'match', 'in', 'above', 'below', 'all'];
 const KNOWN_KEYS = [
   ...Object.keys(batchSchema.shape),
-  ...['outage', 'durability', 'size', 'count', 'ttl', 'nodes'],
+  ...['outage', 'durability', 'size', 'count', 'ttl', 'nodes', 'env', 'exits'],
   ...['run', 'do', 'barrier', 'sleep', 'vanish', 'expect', 'capture', 'within', 'as', 'repeat', 'pace'],
 ];

@@ -11,7 +11,17 @@ export function formatStepJson(stepResult: StepResult, { file }: Batch): string 
   const { reply, outcome, step, client, expected, reason, runs, lastRunAttempts } = stepResult;
   const { line, column } = step.location;
   const place = `${file}:${line}:${column}`;
-  const stepFields = { step: step.number, name: step.title ?? null, client, place, outcome, expected, why: reason, runs, tries: lastRunAttempts };
+  const stepFields = {
+    step: step.number,
+    name: step.title ?? null,
+    client,
+    place,
+    outcome,
+    expected,
+    why: reason,
+    runs,
+    tries: lastRunAttempts,
+  };
   return formatJson({ ...toReplyFields(reply, outcome === 'held'), ...redactSecretsDeep(stepFields) });
 }
 

@@ -1,8 +1,8 @@
-/** The JUnit report of a batch: one test case per step. */
+/** The JUnit report of a batch: one test case per step and per app. */
 import { type Batch, flattenSteps, type LeafStep } from './batch.js';
 import type { JunitCase } from './junit.js';
 import { describeFailedStep, formatFailure } from './report-text.js';
-import type { StepResult } from './step-result.js';
+import type { AppReport, StepResult } from './step-result.js';
 
 const PLAIN_STYLE = { colour: false, usesGlyphs: false, columns: Number.POSITIVE_INFINITY };
 
@@ -45,6 +45,11 @@ export class StepCases {
       });
     });
   }
+}
+
+export function toAppCase({ name, problem, lines }: AppReport): JunitCase {
+  const fields = { name: `app ${name}`, text: lines.join('\n') };
+  return problem === null ? { ...fields, outcome: 'passed' } : { ...fields, outcome: 'failure', message: problem };
 }
 
 function titleOf(step: LeafStep): string {

@@ -11,7 +11,7 @@ import { wrapText } from '../../terminal/cells.js';
 import { formatElapsed } from './attempt.js';
 import type { Batch, LeafStep } from './batch.js';
 import { DIFF_LINE_LENGTH_MAX, formatDiff } from './diff.js';
-import type { BatchTotals, StepResult } from './step-result.js';
+import type { AppReport, BatchTotals, StepResult } from './step-result.js';
 
 export interface ReportStyle {
   readonly colour: boolean;
@@ -67,20 +67,33 @@ export function formatStepNotes({ reply, step }: StepResult, { file }: Batch): s
 }
 
 export function formatBatchSummary(batch: Batch, totals: BatchTotals, style: ReportStyle): string {
-  const { steps, held, missed, stopped, skipped, runs, clients, ms } = totals;
+  const { steps, held, missed, stopped, skipped, runs, clients, ms, apps = [] } = totals;
+  const failedApps = apps.filter(({ problem }) => problem !== null).length;
   const notRun = stopped + skipped;
   const clientLabel = clients === 1 ? '' : ` in ${clients} clients`;
   const tail = `${formatCountOf(runs, 'command')}, ${formatElapsed(ms)}`;
   const all = steps === 1 ? '1 step' : `all ${steps} steps`;
-  if (missed === 0 && notRun === 0)
+  if (missed === 0 && notRun === 0 && failedApps === 0)
     return colourize(`${batch.name}: ${all}${clientLabel} passed; ${tail}`, 'good', style);
   const parts = [
     `${held} of ${formatCountOf(steps, 'step')}${clientLabel} passed`,
     missed === 0 ? '' : `${missed} failed`,
     notRun === 0 ? '' : `${notRun} not run`,
+    failedApps === 0 ? '' : `${formatCountOf(failedApps, 'app')} failed`,
   ];
   const summary = parts.filter((part) => part !== '').join(', ');
-  return colourize(`${batch.name}: ${summary}; ${tail}`, missed === 0 ? 'warn' : 'bad', style);
+  const verdict = colourize(`${batch.name}: ${summary}; ${tail}`, missed + failedApps === 0 ? 'warn' : 'bad', style);
+  return [...(missed + failedApps === 0 ? [] : formatAppOutput(apps)), verdict].join('\n');
+}
+
+/** Shows the last lines of the apps of a failed run: of those that have failed, or else of all. */
+export function formatAppOutput(apps: readonly AppReport[]): string[] {
+  const failed = apps.filter(({ problem }) => problem !== null);
+  return (failed.length > 0 ? failed : apps).flatMap(({ name, problem, lines }) => [
+    problem === null ? `the last lines of app ${name}:` : `app ${name} ${escapeHidden(problem)}; its last lines:`,
+    // The bar keeps a CI service from reading a line as a command, such as `::error`.
+    ...lines.map((line) => `    | ${line}`),
+  ]);
 }
 
 export function formatBatchErrors(file: string, errors: readonly FileMistake[], count: number): string {

@@ -3,6 +3,7 @@ import { setMaxListeners } from 'node:events';
 import { executeCommand } from '../../commands/runtime/execute.js';
 import type { CommandContext } from '../../connection/command-call.js';
 import { EXIT } from '../../line-mode/exit-code.js';
+import type { BatchApps } from './apps.js';
 import type { BatchClock, StepExecutor } from './attempt.js';
 import { Barriers } from './barriers.js';
 import { type Batch, countSteps } from './batch.js';
@@ -20,6 +21,8 @@ export interface BatchEnvironment {
   report(result: StepResult): boolean;
   /** Default: `executeCommand`. */
   readonly execute?: StepExecutor;
+  /** Steps can name these apps. If one of them fails, all steps except the `finally` steps stop. */
+  readonly apps?: BatchApps | undefined;
   readonly clock: BatchClock;
   /** Aborting this signal stops all steps except the `finally` steps. */
   readonly interrupt: AbortSignal;
@@ -27,9 +30,21 @@ export interface BatchEnvironment {
   readonly forceStop: AbortSignal;
 }
 
-/** Runs the batch and resolves to its totals. Never rejects. */
+/** Runs the batch between the start and the end of its apps. @throws ConcordError if the apps cannot start */
+export async function runBatchWithApps(batch: Batch, apps: BatchApps, env: BatchEnvironment): Promise<BatchTotals> {
+  if (batch.apps.length === 0) return runBatch(batch, env);
+  await apps.start(env.interrupt);
+  const from_ms = env.clock.now();
+  const totals = await runBatch(batch, { ...env, apps });
+  const reports = await apps.finish(totals.held === totals.steps, from_ms, env.interrupt);
+  const code = env.interrupt.aborted ? EXIT.interrupted : apps.failed.aborted ? EXIT.failed : EXIT.ok;
+  return { ...totals, code: Math.max(code, totals.code), apps: reports };
+}
+
+/** Runs the steps of the batch and resolves to its totals. Never rejects. */
 export async function runBatch(batch: Batch, env: BatchEnvironment): Promise<BatchTotals> {
-  const { clock, interrupt, execute = executeCommand } = env;
+  const { clock, interrupt, apps, execute: executeOnCluster = executeCommand } = env;
+  const execute = apps?.extend(executeOnCluster) ?? executeOnCluster;
   const { continueOnFailure } = batch;
   const started = clock.now();
   const counts = { held: 0, missed: 0, stopped: 0, runs: 0, code: EXIT.ok as number };
@@ -42,6 +57,8 @@ export async function runBatch(batch: Batch, env: BatchEnvironment): Promise<Bat
     barriers.breakAll('the batch was stopped');
   };
   interrupt.addEventListener('abort', stopAll, { once: true });
+  apps?.failed.addEventListener('abort', stopAll, { once: true });
+  if (apps?.failed.aborted) stopAll();
   const report = (result: StepResult) => {
     counts[result.outcome]++;
     if (result.step.kind === 'run') counts.runs += result.runs;

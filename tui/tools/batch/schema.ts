@@ -13,6 +13,7 @@ export const BATCH_FORMAT_VERSION = 1;
 
 const VARIABLE_NAME_ERROR = 'expected a variable name of letters, digits and _ that does not start with a digit';
 const CLIENT_NAME_ERROR = `expected a client name of 1 to ${BATCH_LIMITS.name_length_max} letters, digits, dots, underscores or hyphens`;
+const APP_NAME_ERROR = 'expected an app name of letters, digits, dots, underscores or hyphens';
 const INVALID_CODE_ERROR = 'expected an error code such as NO_LEADER, or a list of error codes';
 const NUMBER_ERROR = `expected a number, or a \${variable}`;
 const NODES_MAX = BATCH_LIMITS.temp_nodes_max;
@@ -23,8 +24,9 @@ const DRILL_SETTINGS_ERROR = 'expected drill settings, such as { outage: 5s, dur
 const ADDRESS_ERROR = 'expected node addresses, as host:port,host:port or as a list';
 
 const nonEmptyString = (rule: string) => textSchema(rule).min(1, { error: rule });
+const NAME_PATTERN = /^[A-Za-z0-9][A-Za-z0-9._-]*$/;
 const clientNameSchema = nonEmptyString(CLIENT_NAME_ERROR)
-  .regex(/^[A-Za-z0-9][A-Za-z0-9._-]*$/, { error: CLIENT_NAME_ERROR })
+  .regex(NAME_PATTERN, { error: CLIENT_NAME_ERROR })
   .max(BATCH_LIMITS.name_length_max, { error: CLIENT_NAME_ERROR });
 const quantitySchema = (rule: string) => z.union([z.number(), z.string().min(1)], { error: rule });
 const durationSchema = quantitySchema('expected a duration such as 200ms, 5s or 2m');
@@ -109,15 +111,18 @@ const expectSchema = z.unknown().transform((input, context) => {
 const stepFields = { name: nonEmptyString('expected a name for the step').optional() };
 const repeatFields = { repeat: countSchema.optional(), pace: durationSchema.optional() };
 
-/** Schema of a map keyed by variable name. It yields a Map, because `z.record` silently drops `__proto__`. */
-function variableMap<T extends z.ZodType>(value: T, error: string) {
+/** Schema of a map keyed by variable name, or by another `pattern`. It yields a Map, because `z.record` silently drops `__proto__`. */
+function variableMap<T extends z.ZodType>(
+  value: T,
+  error: string,
+  pattern = VARIABLE_NAME_PATTERN,
+  keyError = VARIABLE_NAME_ERROR,
+) {
   const toMap = (input: unknown) =>
     input instanceof Object && Object.getPrototypeOf(input) === Object.prototype
       ? new Map(Object.entries(input))
       : input;
-  const name = z
-    .string()
-    .refine((input) => VARIABLE_NAME_PATTERN.test(input), { error: VARIABLE_NAME_ERROR, params: { isKey: true } });
+  const name = z.string().refine((input) => pattern.test(input), { error: keyError, params: { isKey: true } });
   return z.preprocess(toMap, z.map(name, value, { error }));
 }
 
@@ -149,7 +154,13 @@ const vanishStepSchema = z.strictObject({ vanish: nonEmptyString('expected the n
 
 export type RawStep =
   | z.infer<typeof runStepSchema>
-  | { do: RawStep[]; name?: string | undefined; as?: string | undefined; repeat?: number | string | undefined; pace?: number | string | undefined }
+  | {
+      do: RawStep[];
+      name?: string | undefined;
+      as?: string | undefined;
+      repeat?: number | string | undefined;
+      pace?: number | string | undefined;
+    }
   | z.infer<typeof barrierStepSchema>
   | z.infer<typeof sleepStepSchema>
   | z.infer<typeof vanishStepSchema>;
@@ -204,6 +215,19 @@ const clientSchema = z.strictObject({
   finally: stepListSchema.optional(),
 });
 
+const appSchema = z.strictObject(
+  {
+    run: nonEmptyString('expected a shell command, such as node worker.mjs'),
+    count: countSchema.optional(),
+    exits: z.boolean({ error: 'expected true or false' }).optional(),
+    env: variableMap(
+      z.union([z.string(), z.number(), z.boolean()], { error: 'expected a string, a number, true or false' }),
+      'expected a map from environment variables to values, such as { PORT: 8080 }',
+    ).optional(),
+  },
+  { error: 'expected an app, such as { run: node worker.mjs }' },
+);
+
 export const batchSchema = z.strictObject({
   version: z.literal(BATCH_FORMAT_VERSION),
   name: nonEmptyString('expected a name for the batch')
@@ -232,6 +256,12 @@ export const batchSchema = z.strictObject({
     )
     .optional(),
   vars: variableMap(z.unknown(), 'expected a map from variable names to values, such as { jobs: 5 }').optional(),
+  apps: variableMap(
+    appSchema,
+    'expected a map from names to apps, such as { worker: { run: node worker.mjs } }',
+    NAME_PATTERN,
+    APP_NAME_ERROR,
+  ).optional(),
   clients: z
     .array(clientSchema, { error: 'expected a list of clients' })
     .min(1, { error: 'expected at least one client' })

@@ -36,6 +36,17 @@ export interface StepResult {
   readonly ms: number;
 }
 
+/** How one copy of an app has ended. */
+export interface AppReport {
+  readonly name: string;
+  /** Why the app fails the run, such as `exited with code 1`; null if it does not. */
+  readonly problem: string | null;
+  /** When the app failed, relative to the start of the steps; null if it did not. */
+  readonly at_ms: number | null;
+  /** The last lines of its output. */
+  readonly lines: readonly string[];
+}
+
 export interface BatchTotals {
   readonly clients: number;
   /** Number of steps of all clients, not counting repetitions. */
@@ -48,6 +59,8 @@ export interface BatchTotals {
   readonly runs: number;
   readonly ms: number;
   readonly code: number;
+  /** Absent if the batch has no apps. */
+  readonly apps?: readonly AppReport[];
 }
 
 export function stepExitCode({ outcome, reply, reason }: StepResult): number {

@@ -11,7 +11,8 @@ import { OwnLocks } from '../../connection/own-locks.js';
 import { TargetSelection } from '../../connection/selection.js';
 import type { Supervisor } from '../../supervisor/types.js';
 import { compareNames } from '../../syntax/names.js';
-import type { BatchTarget } from './batch.js';
+import { BatchApps } from './apps.js';
+import type { Batch, BatchTarget } from './batch.js';
 import { createKillableEnv } from './killable-env.js';
 
 const STARTUP_TIMEOUT_MS = 30_000;
@@ -43,29 +44,27 @@ interface BatchSession {
   cutNetwork(): void;
 }
 
-/** The client sessions of a batch, each opened on first use. They share one handle to the cluster and supervisor. */
+/** The apps and client sessions of a batch. The sessions open on first use, and share one handle to the cluster. */
 export class BatchSessions {
   readonly handle: ClusterHandle;
+  readonly apps: BatchApps;
   readonly #ownsHandle: boolean;
   readonly #options: GlobalOptions;
-  readonly #getTtl: (client: string) => number | null;
+  readonly #batch: Batch;
   readonly #sessionByClient = new Map<string, BatchSession>();
   readonly #pendingCloses: Promise<void>[] = [];
   #isClosed = false;
 
-  /**
-   * `getTtl` returns the TTL of a client's session in ms, or null for the client library's default. A `borrowed` handle
-   * replaces `target`, and stays open.
-   */
-  constructor(
-    target: BatchTarget,
-    options: GlobalOptions,
-    getTtl: (client: string) => number | null,
-    borrowed?: ClusterHandle,
-  ) {
+  /** A `borrowed` handle replaces `target`, and stays open. @throws ConcordError NOT_ALLOWED */
+  constructor(batch: Batch, target: BatchTarget, options: GlobalOptions, borrowed?: ClusterHandle) {
+    if (options.readonly && batch.apps.length > 0)
+      throw new ConcordError(
+        'NOT_ALLOWED',
+        `${batch.file} was not run, because its apps could change anything, which is not allowed in read-only mode`,
+      );
     this.#ownsHandle = borrowed === undefined;
     this.#options = options;
-    this.#getTtl = getTtl;
+    this.#batch = batch;
     const { cluster, clientId, login, config, data: dataDirectory, follow, readonly, timeout } = options;
     // The file's mode, `hold-writes`, includes what `--faults` enables.
     const faults = (target.kind === 'temp' ? target.faults : undefined) ?? faultModeOf(options);
@@ -80,6 +79,8 @@ export class BatchSessions {
         ...(faults === undefined ? {} : { faults }),
         ...{ cluster, clientId, login, config, dataDirectory, follow, readonly, timeout_ms: timeout },
       });
+    const connect = target.kind === 'connect' ? target.addresses : options.connect;
+    this.apps = new BatchApps(batch.apps, this.handle.context, { ...options, connect });
   }
 
   /** Connects, and waits until a temporary cluster has all its nodes and leaders. @throws ConcordError */
@@ -111,9 +112,10 @@ export class BatchSessions {
     this.#pendingCloses.push(closeSession(session));
   }
 
-  /** Closes all sessions, which also stops the local nodes unless another process is attached to them. */
+  /** Ends the apps and all sessions, which also stops the local nodes unless another process is attached to them. */
   async close(): Promise<void> {
     this.#isClosed = true;
+    await this.apps.close();
     await Promise.all([...this.#pendingCloses, ...[...this.#sessionByClient.values()].map(closeSession)]);
     if (this.#ownsHandle) await this.handle.close();
   }
@@ -123,7 +125,7 @@ export class BatchSessions {
     const { cluster, clientId, follow, timeout } = this.#options;
     // Members are listed in order of discovery, but a step without a node must use the same cache in every run.
     const nodes = [...sharedClient.members].sort((a, b) => compareNames(a.id, b.id)).map(({ address }) => address);
-    const ttl_ms = this.#getTtl(client);
+    const ttl_ms = this.#batch.clients.find(({ name }) => name === client)?.ttl_ms ?? null;
     const connected = await connect({
       nodes,
       env: { ...env, usesTextbookCache: true },

@@ -20,7 +20,9 @@ export function normalizeNumbers(document: Document, isJson: boolean): SourceMes
       if (key === 'key' || typeof value !== 'number' || source === undefined) return;
       const offset = range?.[0] ?? 0;
       const keys = pathToKeys(path);
-      if (!isJson && isUserDataPath(keys)) {
+      // An environment variable is text, so 3.10 must stay as it is written.
+      if (keys[0] === 'apps' && keys[2] === 'env') scalar.value = source;
+      else if (!isJson && isUserDataPath(keys)) {
         if (parseBareNumber(source) === undefined) scalar.value = source;
         const message = isAmbiguityHarmful(keys, path) ? describeAmbiguousNumber(source) : undefined;
         if (message !== undefined) errors.push({ offset, message });

@@ -8,6 +8,7 @@ import { pluralize } from '../../format/format.js';
 import { tryOr } from '../../platform/control-flow.js';
 import { LOCAL_NODES_MAX } from '../../supervisor/types.js';
 import { formatList } from '../../syntax/names.js';
+import { splitAppCommand } from '../batch/app-commands.js';
 import type { Batch, BatchClient, BatchStep, RunStep } from '../batch/batch.js';
 import { fillCommand } from '../batch/fill-command.js';
 import { BatchErrors, invalidBatchError } from '../batch/source.js';
@@ -43,7 +44,12 @@ interface DrillSetting {
 export function requireInjectable(batch: Batch, cluster: ClusterObservation, isReadonly: boolean): void {
   const errors = new BatchErrors();
   const reported = new Set<string>();
-  const planned = batch.clients.map((client) => planCommands([...client.steps, ...client.finally], client, 1));
+  const planned = batch.clients.map((client) =>
+    planCommands([...client.steps, ...client.finally], client, 1).flatMap(({ step, command }) =>
+      // A command that misuses an app's name fails in its step, which explains the mistake.
+      tryOr(() => splitAppCommand(command, batch.apps).commands, []).map((each) => ({ step, command: each })),
+    ),
+  );
   const changes = planned.map((list) => list.flatMap(({ command }) => (changesNodes(command) ? [command] : [])));
   planned.forEach((list, client) => {
     const earlier = changes.filter((_, other) => other !== client).flat();
@@ -119,7 +125,7 @@ function findMissingCapability(command: ParsedCommand, { batch, cluster, isReado
   return `fault injection is disabled on ${formatList(disabled)}; restart the nodes with --faults, or use --temp`;
 }
 
-function findUnknownNode(command: ParsedCommand, { cluster, earlier }: DrillSetting): string | null {
+function findUnknownNode(command: ParsedCommand, { batch, cluster, earlier }: DrillSetting): string | null {
   const ids = listNodeIds(cluster);
   const added = earlier.flatMap((each) => (each.word === 'add' ? [each.arguments.node ?? ''] : []));
   // `add` chooses the next free ID unless it is given one, and the ID can be in a captured variable.
@@ -128,7 +134,9 @@ function findUnknownNode(command: ParsedCommand, { cluster, earlier }: DrillSett
   const unknown = listNamedNodes(command).find(
     (name) => !known.includes(name) && !isCaptured(name) && !(hasUnnamedNode && /^n\d+$/.test(name)),
   );
-  return unknown === undefined ? null : `the cluster has no node ${unknown}; its nodes are ${formatList(ids)}`;
+  const apps =
+    batch.apps.length === 0 ? '' : `, and the file's apps are ${formatList(batch.apps.map(({ name }) => name))}`;
+  return unknown === undefined ? null : `the cluster has no node ${unknown}; its nodes are ${formatList(ids)}${apps}`;
 }
 
 function isCaptured(name: string): boolean {

@@ -7,8 +7,9 @@ import { joinShellWords } from '../../syntax/shell-command.js';
 import { wrapText } from '../../terminal/cells.js';
 import { formatElapsed } from '../batch/attempt.js';
 import type { JunitCase, JunitSuite } from '../batch/junit.js';
-import { formatCountOf } from '../batch/report-text.js';
-import { createSyntheticReply } from '../batch/step-result.js';
+import { toAppCase } from '../batch/report-junit.js';
+import { formatAppOutput, formatCountOf } from '../batch/report-text.js';
+import { type AppReport, createSyntheticReply } from '../batch/step-result.js';
 import { type DrillFindings, isUpheld } from './checker.js';
 import { type CleanupResult, describeLeftover } from './cleanup.js';
 import type { FaultReport } from './fault-witness.js';
@@ -22,17 +23,20 @@ export interface DrillResult extends DrillFindings, CleanupResult {
   readonly missed: readonly string[];
   /** When each failed step ended, relative to the start of the drill's steps. */
   readonly missed_ms: readonly number[];
+  /** The number of steps that did not run to their end, because a step or an app had failed. */
+  readonly not_run: number;
   readonly faults: readonly FaultReport[];
+  readonly apps: readonly AppReport[];
 }
 
-/** An outage, violation, unverified fault or failed step. `at_ms` is relative to the start of the drill's steps. */
+/** An outage, violation, unverified fault, failed step or app. `at_ms` is relative to the start of the drill's steps. */
 export interface DrillFailure {
   readonly at_ms: number;
   readonly text: string;
 }
 
 export function listFailures(result: DrillResult): DrillFailure[] {
-  const { outages, allowed_ms, promises, faults, missed, missed_ms } = result;
+  const { outages, allowed_ms, promises, faults, missed, missed_ms, apps } = result;
   const longOutages = outages.filter(({ ms }) => ms > allowed_ms);
   return [
     ...longOutages.map(({ verb, ms, from_ms }) => ({
@@ -42,6 +46,7 @@ export function listFailures(result: DrillResult): DrillFailure[] {
     ...promises.flatMap(({ broken, broken_ms }) => broken.map((text, i) => ({ at_ms: broken_ms[i] ?? 0, text }))),
     ...faults.flatMap(({ verified, at_ms, command }) => (verified ? [] : { at_ms, text: `not verified: ${command}` })),
     ...missed.map((text, i) => ({ at_ms: missed_ms[i] ?? 0, text: `step failed: ${text}` })),
+    ...apps.flatMap(({ name, problem, at_ms }) => (at_ms === null ? [] : { at_ms, text: `app ${name} ${problem}` })),
   ].sort((a, b) => a.at_ms - b.at_ms);
 }
 
@@ -81,7 +86,7 @@ export function formatDrillText(
   const firstFailure = first === undefined ? '' : `, at ${(first.at_ms / 1000).toFixed(1)} s: ${first.text}`;
   const savedAs = replayCommand.includes(recording) ? '' : ` (saved as ${recording})`;
   const replay = recording === '' ? [] : [['recording', `     ${replayCommand}${savedAs}${firstFailure}`]];
-  const noFaults = result.faults.length === 0 ? [['faults', '     none observed']] : [];
+  const noFaults = result.faults.length + result.apps.length === 0 ? [['faults', '     none observed']] : [];
   const rows = [['background requests', `     ${calls}${failureSummary}`], ...noFaults, ...checks, ...replay];
   const width = Math.max(...rows.map(([name = '']) => name.length));
   const lines = rows.flatMap(([name = '', detail = '']) => {
@@ -98,7 +103,10 @@ export function formatDrillText(
     const wrapped = wrapText(detail.slice(MARK_WIDTH), available, Number.POSITIVE_INFINITY);
     return wrapped.map((line, i) => (i === 0 ? prefix : ' '.repeat(prefix.length)) + line);
   });
-  return [`${drill}: ${hasPassed(result) ? 'passed' : 'FAILED'}, ${formatElapsed(ms)}`, ...lines].join('\n');
+  const appOutput = hasPassed(result) ? [] : formatAppOutput(result.apps);
+  return [...appOutput, `${drill}: ${hasPassed(result) ? 'passed' : 'FAILED'}, ${formatElapsed(ms)}`, ...lines].join(
+    '\n',
+  );
 }
 
 export function formatDrillJson(result: DrillResult): string {
@@ -114,17 +122,19 @@ export function formatDrillJson(result: DrillResult): string {
   });
 }
 
-/** Returns a test case for each check of the drill. */
+/** Returns a test case for each check of the drill. That of an app includes its output. */
 export function toJunitSuite(result: DrillResult): JunitSuite {
-  const cases = listChecks(result).map(
+  const cases = listChecks({ ...result, apps: [] }).map(
     ({ name, passed, detail, isEvidence }): JunitCase =>
-      passed ? { name, outcome: 'passed', text: isEvidence ? detail : '' } : { name, outcome: 'failure', message: detail },
+      passed
+        ? { name, outcome: 'passed', text: isEvidence ? detail : '' }
+        : { name, outcome: 'failure', message: detail },
   );
-  return { name: result.drill, ms: result.ms, cases };
+  return { name: result.drill, ms: result.ms, cases: [...cases, ...result.apps.map(toAppCase)] };
 }
 
 function listChecks(result: DrillResult): DrillCheck[] {
-  const { outages, allowed_ms, promises, steps, missed, faults } = result;
+  const { outages, allowed_ms, promises, steps, missed, not_run, faults, apps } = result;
   const [longest] = outages;
   const descriptions = outages.map(({ verb, ms, from_ms }, i) => {
     const from = i === 0 ? ` starting at ${(from_ms / 1000).toFixed(1)} s` : '';
@@ -162,9 +172,14 @@ function listChecks(result: DrillResult): DrillCheck[] {
     })),
     {
       name: 'timeline',
-      passed: missed.length === 0,
-      detail: missed.length === 0 ? formatCountOf(steps, 'step') : missed.join('; '),
+      passed: missed.length + not_run === 0,
+      detail: missed.join('; ') || `${formatCountOf(steps, 'step')}${not_run === 0 ? '' : `, ${not_run} not run`}`,
     },
+    ...apps.map(({ name, problem }) => ({
+      name: `app ${name}`,
+      passed: problem === null,
+      detail: escapeHidden(problem ?? 'no unexpected exit'),
+    })),
     ...listCleanupChecks(result),
   ];
 }

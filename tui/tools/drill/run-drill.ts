@@ -9,8 +9,9 @@ import { requireInjectable } from './preflight.js';
 import type { DrillResult } from './report.js';
 import { type DrillEnvironment, runTimeline } from './timeline.js';
 
-const LOAD_CLIENTS = ['load-1', 'load-2'];
-const RUNNER_CLIENT = 'drill-runner';
+/** No client or app of a file can have a colon in its name, so no step affects these clients. */
+const LOAD_CLIENTS = ['drill:load-1', 'drill:load-2'];
+const RUNNER_CLIENT = 'drill:runner';
 
 /**
  * Resolves to null if the drill is interrupted, because a partial drill proves nothing.
@@ -24,6 +25,8 @@ export async function runDrill(batch: Batch, env: DrillEnvironment): Promise<Dri
   if (interrupt.aborted) return null;
   requireInjectable(batch, await cluster.observe(), cluster.context.options.readonly);
   await requireNoUserData(await cluster.context.cluster());
+  await sessions.apps?.start(interrupt);
+  if (interrupt.aborted) return null;
   const clients = await Promise.all(LOAD_CLIENTS.map((name) => sessions.context(name).cluster()));
   const load = new DrillLoad(clients, batch.drill, clock);
   const awaitService = () => load.waitForService(allowedOutage_ms, interrupt);
@@ -41,6 +44,7 @@ export async function runDrill(batch: Batch, env: DrillEnvironment): Promise<Dri
     .finally(() => interrupt.removeEventListener('abort', load.halt));
   const to_ms = clock.now();
   const isDrained = await load.stop(forceStop);
+  const apps = await sessions.apps?.finish(timeline.missed.length === 0, from_ms, interrupt);
   if (interrupt.aborted && timeline.not_undone.length > 0) {
     const { not_undone } = timeline;
     const message = `the drill was cancelled, and its cleanup is incomplete: ${not_undone.map(describeLeftover).join('; ')}`;
@@ -50,5 +54,14 @@ export async function runDrill(batch: Batch, env: DrillEnvironment): Promise<Dri
   const { name: drill, file } = batch;
   const findings = checkHistory(load.calls, from_ms, to_ms, isDrained);
   const { ms, ...outcomes } = timeline;
-  return { drill, file, ms, allowed_ms: allowedOutage_ms, ...findings, steps: countSteps(batch), ...outcomes };
+  return {
+    drill,
+    file,
+    ms,
+    allowed_ms: allowedOutage_ms,
+    ...findings,
+    steps: countSteps(batch),
+    ...outcomes,
+    apps: apps ?? [],
+  };
 }

@@ -11,7 +11,7 @@ import { FaultRunner } from './fault-runner.js';
 import type { DrillResult } from './report.js';
 
 export interface DrillEnvironment {
-  readonly sessions: Pick<BatchSessions, 'context' | 'vanish'>;
+  readonly sessions: Pick<BatchSessions, 'context' | 'vanish'> & Partial<Pick<BatchSessions, 'apps'>>;
   readonly clock: BatchClock;
   readonly interrupt: AbortSignal;
   readonly forceStop: AbortSignal;
@@ -22,7 +22,10 @@ export interface DrillEnvironment {
   onStepsEnd?(): void;
 }
 
-export type TimelineResult = Pick<DrillResult, 'ms' | 'missed' | 'missed_ms' | 'faults' | 'undone' | 'not_undone'>;
+export type TimelineResult = Pick<
+  DrillResult,
+  'ms' | 'missed' | 'missed_ms' | 'not_run' | 'faults' | 'undone' | 'not_undone'
+>;
 
 /** `awaitService` waits, for a limited time, until the cluster serves the background load. */
 export async function runTimeline(
@@ -42,6 +45,7 @@ export async function runTimeline(
     context: (client) => sessions.context(client),
     vanish: (client) => sessions.vanish(client),
     execute: runner.execute,
+    apps: sessions.apps,
     onStepStart: (line) => onStepStart?.(line),
     report: (result) => {
       const at_ms = clock.now() - from_ms;
@@ -65,7 +69,14 @@ export async function runTimeline(
   await runner.awaitEffects(interrupt);
   const cleanup = await cleanUp(totals.held < totals.steps);
   if (cleanup.undone.length > 0) await awaitService();
-  return { ms: Math.round(totals.ms), missed, missed_ms, faults: runner.faults, ...cleanup };
+  return {
+    ms: Math.round(totals.ms),
+    missed,
+    missed_ms,
+    not_run: totals.stopped + totals.skipped,
+    faults: runner.faults,
+    ...cleanup,
+  };
 }
 
 /** Presents an action of the cleanup as a step. It has no place in the file. */

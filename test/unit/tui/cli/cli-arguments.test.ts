@@ -195,7 +195,14 @@ describe('concord command line', () => {
   it('accepts files and a JUnit report path for `drill`', async () => {
     const { action, commandLines, options } = await runCli('drill', 'a.yaml', 'b.yaml', '--junit', 'x.xml', '--json');
     expect([action, commandLines]).to.deep.equal(['drill', ['a.yaml', 'b.yaml']]);
-    expect(options).to.deep.equal({ ...DEFAULT_OPTIONS, json: true, junit: 'x.xml', recordings: '.', watch: false });
+    expect(options).to.deep.equal({
+      ...DEFAULT_OPTIONS,
+      json: true,
+      junit: 'x.xml',
+      recordings: '.',
+      watch: false,
+      set: new Map(),
+    });
   });
 
   it("treats --raw as a global option before the command, and as the command's flag after it", async () => {

@@ -27,7 +27,7 @@ export const TAIL_COMMANDS = {
     returns: '{node, lines: [{node, level, time, text}]}',
     help: 'follow what happens on each node',
     details:
-      'The TUI opens a pane for each node, with its elections, connections and faults, and Esc or `panel` closes the panes. A shell prints the latest lines of the log files of the local nodes, and then each new line until Ctrl-C. With `--json` and in a batch file, the command returns the latest lines and ends. For the entries of a Raft log, use `log`.\n`level`: 30 for information, 40 for a warning, 50 or more for an error.',
+      'The TUI opens a pane for each node, with its elections, connections and faults, and Esc or `panel` closes the panes. The output of the apps of a batch or drill gets one more pane, and `tail` accepts their names. A shell prints the latest lines of the log files of the local nodes, and then each new line until Ctrl-C. With `--json` and in a batch file, the command returns the latest lines and ends. For the entries of a Raft log, use `log`.\n`level`: 30 for information, 40 for a warning, 50 or more for an error.',
     examples: ['tail', 'tail n2', 'tail --all'],
     async run({ arguments: { node = null } }, call) {
       const supervisor = await call.supervisor();

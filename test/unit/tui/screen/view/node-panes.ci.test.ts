@@ -91,6 +91,27 @@ describe('the node panes', () => {
     expect(await framesOf(/log files ─/)).to.deep.equal([['n1 ab']]);
   });
 
+  function addAppLines(): void {
+    const { wall } = screen.store.get();
+    const lines = [
+      { name: 'w-1', app: 'w', wall, text: 'a\u001b[2Jb' },
+      { name: 'api', app: 'api', wall, text: 'up' },
+    ];
+    screen.store.dispatch({ kind: 'app-lines', lines });
+  }
+
+  it('show the output of apps beside the nodes, without control characters', async () => {
+    tail(120, 40);
+    addAppLines();
+    expect((await framesOf(/n1: group s0.*n3: group s0.*apps/)).at(-1)).to.deep.equal(['w-1 ab', 'api up']);
+  });
+
+  it('show only the copies of the app that `tail` names', async () => {
+    tail(80, 24, { node: 'w' });
+    addAppLines();
+    expect(await framesOf(/w: output/)).to.deep.equal([['w-1 ab']]);
+  });
+
   it('keep a limited number of raw lines of limited length', () => {
     tail(80, 24, { content: 'raw' });
     const added = Array.from({ length: 900 }, (_, i) => lineAt(i, 'x'.repeat(5000)));

@@ -139,7 +139,9 @@ describe('the text report of a batch run', () => {
 
 describe('the JSON report of a batch run', () => {
   const KEYS =
-    'command ok result error node group term index ms step client place outcome expected why runs tries'.split(' ');
+    'command ok result error node group term index ms step name client place outcome expected why runs tries'.split(
+      ' ',
+    );
 
   it('emits one object per step, always with the same keys', async () => {
     const batchRun = await runBatchText(SAMPLE_BATCH, { cluster: createQueueCluster({ sessions: [] }) });

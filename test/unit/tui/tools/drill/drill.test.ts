@@ -7,6 +7,7 @@ import type { CallOptions } from '../../../../../protocol/client/session/types.j
 import type { Cluster } from '../../../../../protocol/client/types.js';
 import { ConcordError } from '../../../../../protocol/errors.js';
 import { resolveConfigFile } from '../../../../../tui/supervisor/locate.js';
+import { formatJunit } from '../../../../../tui/tools/batch/junit.js';
 import { readBatch } from '../../../../../tui/tools/batch/read.js';
 import { checkHistory, isUpheld, type LoadCall, type LoadOperation } from '../../../../../tui/tools/drill/checker.js';
 import type { FaultReport } from '../../../../../tui/tools/drill/fault-witness.js';
@@ -19,7 +20,6 @@ import {
   listFailures,
   toJunitSuite,
 } from '../../../../../tui/tools/drill/report.js';
-import { formatJunit } from '../../../../../tui/tools/batch/junit.js';
 import { stub } from '../../../../support/stub.js';
 
 /** Builds a successful call that starts at `started_ms` and returns `value` 1 ms later. */
@@ -221,7 +221,7 @@ describe('drill report', () => {
   const result: DrillResult = {
     ...checkHistory(VALID_HISTORY, 0, 100),
     ...{ drill: 'leader-killed', file: 'd.yaml', ms: 12_345, allowed_ms: 5000, steps: 4, missed: [], missed_ms: [] },
-    ...{ faults: [], undone: [], not_undone: [] },
+    ...{ not_run: 0, apps: [], faults: [], undone: [], not_undone: [] },
   };
   const fault: FaultReport = {
     ...{ command: 'kill leader', fault: 'kill', nodes: ['n1'], at_ms: 1500, verified: true, evidence: 'n1 <ended>' },
@@ -236,7 +236,16 @@ describe('drill report', () => {
       undone: [],
       not_undone: [],
     });
-    expect(formatJunit('drills', [toJunitSuite(verified)])).to.include('"fault 1" time="0"><system-out>kill leader: n1 &#60;ended&#62;<');
+    expect(formatJunit('drills', [toJunitSuite(verified)])).to.include(
+      '"fault 1" time="0"><system-out>kill leader: n1 &#60;ended&#62;<',
+    );
+  });
+
+  it('fails if an app has failed, and shows its last lines and the steps that did not run', () => {
+    const app = { name: 'w', problem: 'exited with code 1', at_ms: 7, lines: ['cannot ship'] };
+    const crashed = { ...result, not_run: 2, apps: [app] };
+    expect(listFailures(crashed)).to.deep.equal([{ at_ms: 7, text: 'app w exited with code 1' }]);
+    expect(formatDrillText(crashed)).to.match(/\| cannot ship\nleader-killed: FAILED.*FAIL 4 steps, 2 not run/s);
   });
 
   it('wraps long evidence at the full width of a narrow terminal', () => {
