@@ -1,5 +1,6 @@
 /** Starts clusters for application tests, with any test runner. */
 import { dirname } from 'node:path';
+import { checkClientId } from '../protocol/client/client-id.js';
 import { type Cluster, type ConnectOptions, connect } from '../protocol/client/index.js';
 import { CLUSTER_OPTIONS } from '../protocol/client/options.js';
 import {
@@ -23,6 +24,7 @@ import { ConcordError } from '../protocol/errors.js';
 import { COORDINATION_GROUP } from '../protocol/schema/routing.js';
 import { findClosestName } from '../protocol/util/closest-name.js';
 import { advanceTime } from './commands/definitions/cluster/advance.js';
+import { describeCluster } from './commands/definitions/cluster/cluster-description.js';
 import { FAULT_COMMANDS } from './commands/definitions/cluster/faults.js';
 import { addNode, removeNode } from './commands/definitions/cluster/members.js';
 import { CommandCall, requireNode } from './connection/command-call.js';
@@ -42,8 +44,9 @@ export interface TestClusterOptions {
   /** The number of nodes, from 1 to 9. Their ids are `n1`, `n2` and so on. Default: 3. */
   readonly nodes?: number;
   /**
-   * Enables fault injection, which `partition()`, `slow()`, `lose()`, `fill()`, `heal()` and `concord drill` need. With
-   * `'hold-writes'`, `kill()` also loses the node's unsynced writes, as a power failure does. Default: false.
+   * Enables fault injection, which `partition()`, `partitionClient()`, `slow()`, `lose()`, `fill()`, `heal()` and
+   * `concord drill` need. With `'hold-writes'`, `kill()` also loses the node's unsynced writes, as a power failure does.
+   * Default: false.
    */
   readonly faults?: boolean | 'hold-writes';
   /**
@@ -133,6 +136,14 @@ export interface TestCluster extends AsyncDisposable {
    */
   partition(side: string | readonly string[], options?: TestPartitionOptions): Promise<void>;
   /**
+   * Drops all traffic between the nodes and the clients with this `clientId`, in any process, until `heal()`. That
+   * includes their keepalives, near caches and file transfers, so their sessions expire after `ttl_ms`. The partition
+   * survives the restart of a node, unless all nodes are down at once.
+   * @throws ConcordError NO_SUCH_CLIENT if no such client is connected; FAULTS_OFF without the option `faults`;
+   * UNREACHABLE if a node is paused
+   */
+  partitionClient(clientId: string): Promise<void>;
+  /**
    * Delays each message that a node sends to other nodes until `heal()`. `delay_ms` is a number of
    * milliseconds, or a duration such as `'200ms'`.
    * @throws ConcordError FAULTS_OFF without the option `faults`; UNREACHABLE if the node is down
@@ -155,6 +166,12 @@ export interface TestCluster extends AsyncDisposable {
    * @throws ConcordError FAULTS_OFF without the option `faults`; UNREACHABLE if a paused node keeps its faults
    */
   heal(node: string): Promise<void>;
+  /**
+   * Returns a short text for the output of a failed test: the cluster's health, the queues with unfinished jobs and why
+   * those wait, the holders and waiters of locks and semaphores, and the latest dead letters and node events. It
+   * changes nothing, and resolves within seconds even without a quorum. The wording can change between releases.
+   */
+  describe(): Promise<string>;
   /** Closes the clients that `connect()` has returned, and stops the nodes. */
   close(): Promise<void>;
 }
@@ -176,6 +193,8 @@ const SLOW_OPTION_NAMES = new OptionNames('slow', { disk: true } satisfies KeysO
 /** The time for a test cluster to elect its leaders. It is long because a machine that runs tests is busy. */
 const BOOTSTRAP_TIMEOUT_MS = 60_000;
 const ACTION_TIMEOUT_MS = 30_000;
+/** The test cluster's own clients must not take CONCORD_CLIENT_ID, under which a test can cut them off. */
+const OWN_CLIENT_ID = 'concord-test-cluster';
 
 /**
  * Starts a cluster of real node processes, in a temporary directory and on free ports. Resolves when the cluster serves
@@ -227,7 +246,7 @@ async function awaitNodesRunning(supervisor: Supervisor): Promise<void> {
 /** The first request returns only after the nodes have connected and elected a leader. */
 async function awaitFirstResponse(cluster: TestCluster): Promise<void> {
   const attempt = async () => {
-    const probe = await cluster.connect({ timeout_ms: BOOTSTRAP_TIMEOUT_MS });
+    const probe = await cluster.connect({ clientId: OWN_CLIENT_ID, timeout_ms: BOOTSTRAP_TIMEOUT_MS });
     await probe
       .queue('first')
       .counts()
@@ -266,7 +285,7 @@ function createTestCluster(supervisor: Supervisor, faultMode: FaultMode): TestCl
     requireOpen();
     if (supervisor.nodes.every(isStoppedOrPaused))
       throw new ConcordError('UNREACHABLE', 'no node of the test cluster is running: call `start()` or `resume()`');
-    const connecting = connect({ nodes: cluster.addresses, timeout_ms: ACTION_TIMEOUT_MS });
+    const connecting = connect({ nodes: cluster.addresses, clientId: OWN_CLIENT_ID, timeout_ms: ACTION_TIMEOUT_MS });
     const tracked = connecting.catch(() => null);
     clients.add(tracked);
     const context = {
@@ -385,6 +404,11 @@ function createTestCluster(supervisor: Supervisor, faultMode: FaultMode): TestCl
       const flags = checkFlag('oneWay', oneWay) ? ({ 'one-way': true } as const) : {};
       await runFaultCommand((call) => FAULT_COMMANDS.partition.run({ arguments: { sides }, flags }, call));
     },
+    async partitionClient(clientId, ...unused) {
+      rejectSurplus('partitionClient', unused);
+      const input = { arguments: { sides: undefined }, flags: { client: checkClientId('`clientId`', clientId) } };
+      await runFaultCommand((call) => FAULT_COMMANDS.partition.run(input, call));
+    },
     async slow(node, delay_ms, options, ...surplus) {
       const flags = checkFlag('disk', SLOW_OPTION_NAMES.checkExact(withSurplus(options, surplus) ?? {}).disk)
         ? { disk: true as const }
@@ -412,6 +436,10 @@ function createTestCluster(supervisor: Supervisor, faultMode: FaultMode): TestCl
         flags: {},
       };
       await runFaultCommand((call) => FAULT_COMMANDS.heal.run(input, call));
+    },
+    async describe(...unused) {
+      rejectSurplus('describe', unused);
+      return describeCluster(supervisor.nodes, runCommand);
     },
     async close(...unused: unknown[]) {
       // As a hook of node:test, this method gets the context of the test or suite.

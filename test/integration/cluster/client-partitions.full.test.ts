@@ -1,5 +1,8 @@
 /** Tests `partition --client` and CONCORD_CLIENT_ID on real nodes. */
-import { execFile } from 'node:child_process';
+import { execFile, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { expect } from 'chai';
@@ -83,7 +86,42 @@ describe('the partition of a client', function () {
     expect(await concord('faults')).to.include('no faults');
   });
 
+  it("is verified by a drill, which ends it and keeps the user's own", async () => {
+    await using _drilled = await connectAs('drilled');
+    await using _kept = await connectAs('kept');
+    await concord('partition', '--client', 'kept');
+    const file = join(testCluster.folder, 'drill.yaml');
+    writeFileSync(file, 'version: 1\nsteps:\n  - partition --client drilled\n  - sleep: 1s\n');
+    expect(await concord('drill', file, '--recordings', testCluster.folder)).to.include(
+      'partitioned from client drilled',
+    );
+    expect(await concord('faults'))
+      .to.include('kept')
+      .and.not.include('drilled');
+  });
+
+  it('reaches a client in another process, whose event loop is blocked while a thread renews its session', async () => {
+    const source = `
+      import { writeSync } from 'node:fs';
+      import { connect } from '${new URL('../../../protocol/client/index.js', import.meta.url)}';
+      const nodes = ${JSON.stringify(testCluster.addresses)};
+      await (await connect({ nodes, ttl_ms: 3000, timeout_ms: 30_000 })).lock('blocked').acquire();
+      setTimeout(() => {
+        writeSync(1, 'held');
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 170_000);
+      }, 2000);`;
+    // The test cluster's own clients must not take the name.
+    process.env['CONCORD_CLIENT_ID'] = 'worker-2';
+    using child = spawn(process.execPath, ['--input-type=module', '-e', source], {
+      stdio: ['ignore', 'pipe', 'inherit'],
+    });
+    await once(child.stdout, 'data');
+    await testCluster.partitionClient('worker-2');
+    await rival.lock('blocked').acquire({ wait_ms: 60_000 });
+  });
+
   it('fails for a client that is not connected', async () => {
+    await expectRejection(testCluster.partitionClient('absent'), 'NO_SUCH_CLIENT');
     expect(await concord('partition', '--client', 'absent')).to.include('NO_SUCH_CLIENT');
   });
 

@@ -34,7 +34,7 @@ describe('a test cluster with fault injection', function () {
   });
 
   it('rejects an unknown option and a surplus argument in every method, and changes no node', async () => {
-    const values = { node: 'n1', side: 'n1', queue: 'a', key: 'a', lock: 'a', delay_ms: 5, percent: 5 };
+    const values = { node: 'n1', clientId: 'a', side: 'n1', queue: 'a', key: 'a', lock: 'a', delay_ms: 5, percent: 5 };
     for (const signature of readSignatures('tui/testing'))
       await expectUnknownArgumentsRejected(signature, { target: { ...cluster, startTestCluster }, values });
     await expectError(cluster.connect({ nodes: cluster.addresses } as object), 'INVALID', '"nodes"');

@@ -37,11 +37,20 @@ describe('startTestCluster under mocha', function () {
     return { ...result, clusters: readdirSync(temp).filter((name) => name.startsWith('concord-temp-')) };
   }
 
-  for (const file of ['failover.test.mjs', 'partition.test.mjs'])
+  function readExample(file: string): string {
+    const page = readFileSync(join(projectRoot(), 'protocol/client/docs/testing.md'), 'utf8');
+    return /^```javascript\n(.*?)^```/ms.exec(page.slice(page.indexOf(file)))?.[1] ?? '';
+  }
+
+  it("describes the cluster after a failed test, with the manual's hook", async () => {
+    const { code, output } = await runMocha(readExample('lock.test.mjs').replace('equal(true)', 'equal(false)'));
+    expect(code, output).to.equal(1);
+    expect(output).to.include('partitioned from client app').and.include('lock billing: held by client-');
+  });
+
+  for (const file of ['failover.test.mjs', 'partition.test.mjs', 'lock.test.mjs'])
     it(`passes the manual's ${file} with mocha's default options`, async () => {
-      const page = readFileSync(join(projectRoot(), 'protocol/client/docs/testing.md'), 'utf8');
-      const example = /^```javascript\n(.*?)^```/ms.exec(page.slice(page.indexOf(file)))?.[1] ?? '';
-      const { code, output, clusters } = await runMocha(example);
+      const { code, output, clusters } = await runMocha(readExample(file));
       expect(output).to.include('1 passing');
       expect({ code, clusters }, output).to.deep.equal({ code: 0, clusters: [] });
     });

@@ -445,7 +445,7 @@ function withModeWord<T extends { readonly mode: LockMode | null }>(row: T) {
   return { ...row, mode: row.mode && LOCK_MODE_WORDS[row.mode] };
 }
 
-function toLockRow([lock, token, mode, holders, queue, sessions]: LockListRow) {
+export function toLockRow([lock, token, mode, holders, queue, sessions]: LockListRow) {
   return { lock, mode: decodeLockMode(mode), holders, queue, lastToken: token, sessions };
 }
 
