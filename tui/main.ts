@@ -3,6 +3,7 @@
 import { isUtf8 } from 'node:buffer';
 import { readFileSync } from 'node:fs';
 import { CommanderError } from 'commander';
+import { resetJunitReport } from './cli/junit-report.js';
 import { runProgram } from './cli/program.js';
 import type { GlobalOptions } from './config/global-options.js';
 import { onLoginWarning } from './config/login.js';
@@ -54,6 +55,7 @@ function hasInvalidUtf8(args: readonly string[]): boolean {
 
 async function main(): Promise<number> {
   const args = process.argv.slice(2);
+  if (args.some((arg) => arg.startsWith('--junit'))) resetJunitReport(args);
   if (hasInvalidUtf8(args)) {
     await standardError().writeLine(
       'error: an argument is not valid UTF-8: set the terminal to UTF-8, or pass the bytes as hex:00ff',

@@ -3,10 +3,12 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSyn
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
+import { connect } from '../../protocol/client/index.js';
 import { stopLocalCluster } from '../../tui/supervisor/attach.js';
 import { findFreeAddresses } from '../../tui/supervisor/ports.js';
 import { readCommandLine } from '../../tui/supervisor/processes.js';
 import { startTestCluster } from '../../tui/testing.js';
+import { expectRejection } from '../support/processes/local-cluster.js';
 import { CLI_PROGRAM } from '../support/processes/programs.js';
 import { PseudoTerminal } from '../support/tui/pseudo-terminal.js';
 
@@ -123,6 +125,16 @@ describe('drills and batches in the TUI', function () {
     terminal.sendKeys(CTRL_C);
     await terminal.waitForText('0 of 1 step passed');
     expect(readCommandLine(Number(readFileSync(join(directory, 'pid'), 'utf8')))).to.equal(null);
+  });
+
+  it('cuts off a client at the prompt, and reconnects it', async () => {
+    await openLocalCluster('--faults');
+    const { n1 } = JSON.parse(readFileSync(join(directory, 'local.yaml'), 'utf8')).nodes;
+    await using app = await connect({ nodes: [n1], clientId: 'app', timeout_ms: 30_000 });
+    await type('partition --client app', 'client app partitioned from all nodes');
+    await expectRejection(app.queue('q').size({ timeout_ms: 500 }), 'DEADLINE');
+    await type('heal --client app', 'no active faults');
+    expect(await app.queue('q').size()).to.equal(0);
   });
 
   it('injects faults without --faults, and runs the finally steps after Ctrl-C and after quitting', async () => {

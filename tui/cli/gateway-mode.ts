@@ -55,6 +55,8 @@ export async function runGateway(options: GlobalOptions & GatewayOptions): Promi
     if (!hasUsers)
       checkExposure('every caller has full access, because the cluster has no users', 'give the nodes a certificate');
     const pool = new ClientPool(target, hasUsers, log);
+    // Connect now, so that `partition --client` finds an idle gateway. After a failure, the first request connects.
+    if (!hasUsers) await Promise.race([pool.authenticate().catch(() => {}), stopped.promise]);
     const { url, close } = await startGateway({
       listen,
       accessLog: options.accessLog ? new AccessLog(standardOutput()) : undefined,

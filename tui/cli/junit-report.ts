@@ -4,11 +4,14 @@
  */
 import { writeFileSync } from 'node:fs';
 import { basename, extname, resolve } from 'node:path';
+import { parseArgs } from 'node:util';
 import { ConcordError } from '../../protocol/errors.js';
 import { describeSystemError } from '../../protocol/platform/system-error.js';
 import { EXIT } from '../line-mode/exit-code.js';
+import { tryOr } from '../platform/control-flow.js';
+import { STRUCTURED_EXTENSIONS } from '../tools/batch/batch.js';
 import { formatJunit, type JunitCase, type JunitSuite } from '../tools/batch/junit.js';
-import { STRUCTURED_EXTENSIONS } from '../tools/batch/read.js';
+import { createDrillCommand } from '../tools/drill/options.js';
 
 /** Each method writes the file, and throws ConcordError USAGE if it cannot. */
 export class JunitReport {
@@ -59,6 +62,33 @@ export class JunitReport {
       throw new ConcordError('USAGE', `cannot write ${this.#path}: ${describeSystemError(error)}`);
     }
   }
+}
+
+/**
+ * Replaces the report that the arguments of `run` or `drill` name, even if they are invalid: Commander stops at the
+ * first mistake, which can precede `--junit`. A failure is ignored, because the subcommand reports it.
+ */
+export function resetJunitReport(args: readonly string[]): void {
+  // `--junit` is read by itself, so that an option without its value cannot consume it.
+  const reports = parseArgs({ args, options: { junit: { type: 'string' } }, strict: false, tokens: true })
+    .tokens.filter((token) => token.kind === 'option')
+    .filter(({ name }) => name === 'junit');
+  const path = reports.at(-1)?.value;
+  const others = args.filter((_, i) =>
+    reports.every(({ index, inlineValue }) => i !== index && (inlineValue || i !== index + 1)),
+  );
+  const isRunner = (word: string) => word === 'run' || word === 'drill';
+  const declared = createDrillCommand().options;
+  // An unknown option before the subcommand can have a value too, as in `--conect host run`.
+  const hasValue = (flag: string, i: number) =>
+    declared.find(({ long }) => long === flag)?.required ?? !isRunner(others[i + 1] ?? '');
+  const withValue = others.filter((arg, i) => /^--[\w-]+$/.test(arg) && hasValue(arg, i));
+  const options = Object.fromEntries(withValue.map((flag) => [flag.slice(2), { type: 'string' as const }]));
+  const [word = '', ...files] = parseArgs({ args: others, options, strict: false }).positionals;
+  if (path === undefined || !isRunner(word) || others.includes('--help') || others.includes('-h')) return;
+  // In `run --junit steps.txt`, the report's own name is missing.
+  if (files.length === 0 && extname(path) !== '.xml') return;
+  tryOr(() => new JunitReport(path, word === 'run' ? 'batches' : 'drills', files.length > 0 ? files : [word]), null);
 }
 
 export function errorCase(message: string): JunitCase {

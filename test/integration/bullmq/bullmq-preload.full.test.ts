@@ -52,10 +52,10 @@ const FILES = {
   'app/timeout.cjs': `const { Worker } = require('bullmq');
     const worker = new Worker('mail', null, ${OPTIONS}).on('error', () => {});
     worker.getNextJob('token').catch(({ name }) => console.log(name)).then(() => worker.close());`,
-  'app/variable.cjs': 'module.exports = async () => process.env.CONCORD_BULLMQ_TIMEOUT_MS;',
+  'app/variable.cjs': 'module.exports = async ({ data }) => process.env[data];',
   'app/sandbox-variable.cjs': `const { Queue, Worker } = require('bullmq');
     const queue = new Queue('variables', ${OPTIONS});
-    queue.add('read', {}).then(() => queue.close());
+    queue.add('read', process.argv[2]).then(() => queue.close());
     const options = { ...${OPTIONS}, workerForkOptions: { env: {} } };
     const worker = new Worker('variables', require.resolve('./variable.cjs'), options);
     worker.on('completed', (job, value) => worker.close().then(() => console.log(value)));`,
@@ -204,10 +204,11 @@ describe('the BullMQ preload', function () {
     expect(await start('a=b, eu:6379=us:6379')).to.deep.equal(success(''));
   });
 
-  it('passes CONCORD_BULLMQ_TIMEOUT_MS to a sandbox with its own env', async () => {
-    const result = await run(['-r', PRELOAD, 'app/sandbox-variable.cjs'], { CONCORD_BULLMQ_TIMEOUT_MS: '60000' });
-    expect(result).to.deep.equal(success('60000\n'));
-  });
+  for (const [name, value] of Object.entries({ CONCORD_BULLMQ_TIMEOUT_MS: '60000', CONCORD_CLIENT_ID: 'worker-1' }))
+    it(`passes ${name} to a sandbox with its own env`, async () => {
+      const result = await run(['-r', PRELOAD, 'app/sandbox-variable.cjs', name], { [name]: value });
+      expect(result).to.deep.equal(success(`${value}\n`));
+    });
 
   for (const value of ['30s', '0', '1000000001'])
     it(`fails if CONCORD_BULLMQ_TIMEOUT_MS is ${value}`, async () => {

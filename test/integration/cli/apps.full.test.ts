@@ -18,6 +18,10 @@ const FILES = {
       if (id === 'poison') (console.error('\\x1b[31mcannot ship <poison> ]]>'), process.exit(3));
       await cluster.cache().set('shipped:' + id, true);
     });`,
+  'shutdown.mjs': `process.on('SIGTERM', () => eval(process.argv[2]));
+    ${CONNECT}
+    await cluster.cache().set('ready', true);
+    setInterval(() => {}, 1000);`,
   // Each process ignores SIGTERM. One is an orphan in its own session, and one has no environment.
   'stubborn.sh': `trap '' TERM
     "${process.execPath}" -e "const child = child_process.spawn('sh', ['-c', 'trap \\"\\" TERM; exec sleep 300'], { detached: true, stdio: 'ignore' }); child.unref(); console.log(child.pid)" > pids
@@ -110,6 +114,39 @@ describe('the apps of batches and drills', function () {
       expect(code).to.equal(expected.endsWith('passed') ? 0 : 1);
     });
 
+  it('waits for the client of an app that starts slowly, before it cuts the app off', async () => {
+    const apps = { worker: { run: 'sleep 5; node worker.mjs' } };
+    const { code, output } = await launch('drill', { apps, drill: { outage: '60s' }, steps: ['partition worker'] });
+    expect(code, output).to.equal(0);
+  });
+
+  it('cuts off a gateway that has had no request', async () => {
+    const apps = { api: { run: `node "${CLI_PROGRAM}" gateway --listen 127.0.0.1:0` } };
+    const steps = [{ sleep: '2s' }, 'partition api'];
+    const { code, output } = await launch('run', { apps, steps });
+    expect(code, output).to.equal(0);
+  });
+
+  it('reports what `partition` has waited for if an app never connects', async () => {
+    const steps = [{ run: 'partition a', within: '2s' }];
+    const { code, output } = await launch('run', { apps: { a: { run: 'sleep 300' } }, steps });
+    expect(output).to.match(/NO_SUCH_CLIENT.* waited [\d.]+ m?s for app a to connect/);
+    expect(code).to.equal(1);
+  });
+
+  for (const [step, handler, expected] of [
+    ['stop a', 'missing()', 'app a failed to shut down after SIGTERM: it exited with code 1'],
+    ['restart a', 'process.exit(3)', 'app a failed to shut down after SIGTERM: it exited with code 3'],
+    ['stop a', 'process.exit(0)', 'all 2 steps passed'],
+    ['size', 'process.exit(3)', 'all 2 steps passed'],
+  ] as const)
+    it(`reports "${expected}" for \`${step}\` if SIGTERM runs ${handler}`, async () => {
+      const steps = [{ run: 'read ready', expect: true, within: '60s' }, step];
+      const { code, output } = await launch('run', { apps: { a: { run: `node shutdown.mjs '${handler}'` } }, steps });
+      expect(output).to.include(expected);
+      expect(code).to.equal(expected.endsWith('passed') ? 0 : 1);
+    });
+
   it('gives an app the temporary cluster and no secret, whatever the runner has inherited', async () => {
     const inherited = { CONCORD_NODES: 'inherited', CONCORD_CONNECT: 'inherited', CONCORD_SECRET: 'inherited' };
     const apps = { a: { run: `env > env; node "${CLI_PROGRAM}" produce seen $CONCORD_CLIENT_ID`, exits: true } };
@@ -148,6 +185,18 @@ describe('the apps of batches and drills', function () {
       writeFileSync(join(directory, 'report.xml'), 'stale');
       expect((await launch(word, { steps: ['kil leader'] })).code).to.equal(2);
       expect(read('report.xml')).to.match(/<error message="[^"]*b\.yaml:1:/);
+    }
+  });
+
+  it('replaces the report of an earlier run if an option is invalid', async () => {
+    for (const [word, ...args] of [
+      ['run', '--connect', 'no:port'],
+      ['drill', '--set', 'novalue'],
+      ['run', '--unknown'],
+    ] as const) {
+      writeFileSync(join(directory, 'report.xml'), 'stale');
+      expect((await launch(word, { steps: ['size'] }, args)).code).to.equal(2);
+      expect(read('report.xml')).to.include('<error');
     }
   });
 

@@ -7,7 +7,9 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { expect } from 'chai';
 import type { Cluster } from '../../../protocol/client/index.js';
+import { pollUntil } from '../../../tui/platform/control-flow.js';
 import { startTestCluster, type TestCluster } from '../../../tui/testing.js';
+import { CertifiedCluster } from '../../support/processes/certified-cluster.js';
 import { expectRejection } from '../../support/processes/local-cluster.js';
 
 const CLI = fileURLToPath(new URL('../../../tui/main.js', import.meta.url));
@@ -133,5 +135,30 @@ describe('the partition of a client', function () {
     expect(await concord('partition', '--client', 'worker-1')).to.include('it is this session');
     process.env['CONCORD_CLIENT_ID'] = 'a\tb';
     expect((await expectRejection(testCluster.connect(), 'INVALID')).message).to.include('CONCORD_CLIENT_ID');
+  });
+});
+
+describe('the partition of a client on a cluster with TLS', function () {
+  this.timeout(120_000);
+
+  it('cuts off a gateway by its CONCORD_CLIENT_ID, also for a user who logs in later', async () => {
+    await using certified = await CertifiedCluster.make({ nodes: 1, flags: ['--faults'] });
+    const [early, late] = [await certified.createUser('a', 'write all'), await certified.createUser('b', 'write all')];
+    const cli = [CLI, '--connect', certified.cluster.addresses.join()];
+    const operate = (...args: string[]) =>
+      promisify(execFile)(process.execPath, [CLI, '--timeout', '30s', ...args], { env: certified.nodeVariables });
+    using gateway = spawn(process.execPath, [...cli, 'gateway', '--listen', '127.0.0.1:0', '--timeout', '3s'], {
+      env: { CONCORD_CLIENT_ID: 'api' },
+      stdio: ['ignore', 'pipe', 'ignore'],
+    });
+    const [url] = /http:\S+/.exec(String(await once(gateway.stdout, 'data'))) ?? [];
+    const isServed = async (secret: string) =>
+      (await fetch(`${url}/v1/queues/q/counts`, { headers: { authorization: `Bearer ${secret}` } })).ok;
+
+    expect(await pollUntil(() => isServed(early), 30_000, 100)).to.equal(true);
+    await operate('partition', '--client', 'api');
+    expect(await Promise.all([early, late].map(isServed))).to.deep.equal([false, false]);
+    await operate('heal');
+    expect(await pollUntil(() => isServed(early), 30_000, 100)).to.equal(true);
   });
 });

@@ -2,6 +2,7 @@
 import { spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
+import { constants } from 'node:os';
 import type { ProcessCondition } from '../../commands/runtime/process-targets.js';
 import { tryOr, withTimeout } from '../../platform/control-flow.js';
 import { identifyProcess, ProcessTree } from '../with-lock/process-tree.js';
@@ -14,6 +15,16 @@ import type { BatchApp } from './batch.js';
 export const APP_END_GRACE_MS = 2000;
 /** A process that has escaped the tree could keep the output open forever. */
 const OUTPUT_TIMEOUT_MS = 1000;
+/**
+ * One stream keeps the order of the lines. With the trap, the shell outlives SIGTERM until its current command has
+ * ended, and exits with that command's code.
+ */
+const SHELL_PRELUDE = "exec 2>&1; trap 'exit $?' TERM";
+/** Shells and launchers exit with this code if SIGTERM has ended their child. */
+const SIGTERM_EXIT_CODE = 128 + constants.signals.SIGTERM;
+
+/** `stop` and `kill` come from steps. `close` ends an app with the run, and does not judge its shutdown. */
+type AppEnding = 'stop' | 'kill' | 'close';
 
 /** One run of an app, from its start until none of its processes is left. */
 interface AppRun {
@@ -21,7 +32,7 @@ interface AppRun {
   readonly tree: ProcessTree;
   condition: ProcessCondition;
   /** How the runner is ending the app; null while an exit is the app's own. */
-  ending: 'stop' | 'kill' | null;
+  ending: AppEnding | null;
 }
 
 export class AppProcess {
@@ -53,10 +64,10 @@ export class AppProcess {
   }
 
   /** Sends SIGTERM to all processes, and SIGKILL after `grace_ms`. With 0, it sends only SIGKILL. */
-  async end(grace_ms: number): Promise<void> {
+  async end(ending: AppEnding, grace_ms: number): Promise<void> {
     const run = this.#run;
     if (run !== null) {
-      run.ending ??= grace_ms === 0 ? 'kill' : 'stop';
+      run.ending ??= ending;
       await run.tree.terminate(grace_ms);
     }
     await this.ended;
@@ -80,8 +91,8 @@ export class AppProcess {
       onFailure: () => this.#onFailure('has no watchdog process, so it could outlive a killed runner'),
     });
     try {
-      // Detached, so that Ctrl-C leaves the app to the `finally` steps. One stream keeps the order of its lines.
-      const child = spawn('/bin/sh', ['-c', `exec 2>&1; ${command}`], {
+      // Detached, so that Ctrl-C leaves the app to the `finally` steps.
+      const child = spawn('/bin/sh', ['-c', `${SHELL_PRELUDE}; ${command}`], {
         cwd: directory,
         env: { ...environment, [MARKER_VARIABLE]: mark },
         detached: true,
@@ -102,6 +113,8 @@ export class AppProcess {
       // An exit code shows that the app had ended before the SIGKILL.
       const isOwnExit = run.ending === null || (run.ending === 'kill' && signal === null);
       if (isOwnExit && !(exits && code === 0)) this.#onFailure(describeExit(code, signal));
+      if (run.ending === 'stop' && hasCrashedInShutdown(code, signal))
+        this.#onFailure(`failed to shut down after SIGTERM: it ${describeExit(code, signal)}`);
       await run.tree.terminate(isOwnExit ? APP_END_GRACE_MS : Number.POSITIVE_INFINITY);
       // An orphan that has cleared its environment is still in the app's process group.
       tryOr(() => process.kill(-pid, 'SIGKILL'), false);
@@ -113,6 +126,10 @@ export class AppProcess {
       this.#run = null;
     }
   }
+}
+
+function hasCrashedInShutdown(code: number | null, signal: NodeJS.Signals | null): boolean {
+  return signal === null ? code !== 0 && code !== SIGTERM_EXIT_CODE : signal !== 'SIGTERM' && signal !== 'SIGKILL';
 }
 
 function describeExit(code: number | null, signal: NodeJS.Signals | null): string {

@@ -14,11 +14,11 @@ import { splitAppCommand } from './app-commands.js';
 import { createAppEnvironment } from './app-environment.js';
 import { AppOutput } from './app-output.js';
 import { APP_END_GRACE_MS, AppProcess } from './app-process.js';
-import type { StepExecutor } from './attempt.js';
+import { formatElapsed, type StepExecutor } from './attempt.js';
 import type { BatchApp } from './batch.js';
 import type { AppReport, StepReply } from './step-result.js';
 
-/** An app need not open a session under its name, so the wait for one is short. */
+/** An app need not open a session under its name, so only a step that needs its client waits longer. */
 const APP_STARTUP_WAIT_MS = 3000;
 /** Time between SIGTERM and SIGKILL for the steps `stop` and `restart`. */
 const APP_STOP_GRACE_MS = 10_000;
@@ -87,7 +87,7 @@ export class BatchApps {
         const targets = control && selectProcessTargets(control.action, control.names, conditionOf);
         const replies: StepReply[] = [];
         for (const each of commands) {
-          const reply = await execute(each, context, signal);
+          const reply = await this.#executeOnceConnected(execute, each, context, signal);
           if (!reply.ok || reply.unwell || reply.contradiction !== undefined) return reply;
           replies.push(reply);
         }
@@ -131,8 +131,29 @@ export class BatchApps {
   /** Resolves when no process of any app is left. */
   async close(): Promise<void> {
     this.#isClosed = true;
-    await Promise.all(this.#processes.map((each) => each.end(APP_END_GRACE_MS)));
+    await Promise.all(this.#processes.map((each) => each.end('close', APP_END_GRACE_MS)));
     if (this.#outputTimer !== undefined) this.#publish();
+  }
+
+  /** Retries the partition of an app's client until that client has connected, within the step's timeout. */
+  async #executeOnceConnected(execute: StepExecutor, ...step: Parameters<StepExecutor>): Promise<StepReply> {
+    const [command, context, signal] = step;
+    const target = this.#processes.find(({ app }) => command.word === 'partition' && app.name === command.flags.client);
+    const startedAt = performance.now();
+    for (;;) {
+      const reply = await execute(...step);
+      if (target === undefined || reply.error?.code !== 'NO_SUCH_CLIENT') return reply;
+      const { app, condition } = target;
+      const waited_ms = performance.now() - startedAt;
+      if (condition !== 'running' || waited_ms >= context.options.timeout_ms || signal.aborted) {
+        const cause =
+          condition === 'running'
+            ? `the step waited ${formatElapsed(waited_ms)} for app ${app.name} to connect: allow more time with --timeout, and check that the app sets no \`clientId\` of its own`
+            : `app ${app.name} is ${condition} and not connected: ${condition === 'paused' ? 'resume' : 'start'} it first`;
+        throw new ConcordError('NO_SUCH_CLIENT', `${app.name} was not cut off; ${cause}`);
+      }
+      await delay(POLL_INTERVAL_MS, signal);
+    }
   }
 
   async #control(
@@ -148,7 +169,7 @@ export class BatchApps {
     const outcome = { result: rows.length === 1 ? rows[0] : rows, summary: `${verb} ${formatList(names)}` };
     const failed = names.find((name) => this.#failureByName.has(name));
     const contradiction =
-      failed !== undefined && state === 'running'
+      failed !== undefined && (state === 'running' || state === 'stopped')
         ? `${failed} ${this.#failureByName.get(failed)?.problem}`
         : action === 'stop' && late.length > 0
           ? `${formatList(late)} did not stop within ${APP_STOP_GRACE_MS / 1000} s of SIGTERM, and got SIGKILL`
@@ -166,7 +187,8 @@ export class BatchApps {
     await Promise.all(
       targets.map(async (each) => {
         if (action === 'pause' || action === 'resume') each.setPaused(action === 'pause');
-        else if (action !== 'start') await each.end(action === 'kill' ? 0 : APP_STOP_GRACE_MS);
+        else if (action === 'kill') await each.end('kill', 0);
+        else if (action !== 'start') await each.end('stop', APP_STOP_GRACE_MS);
         else if (each.condition === 'down') await each.ended;
         if (performance.now() - requestedAt >= APP_STOP_GRACE_MS) late.push(each.app.name);
         if (this.#isClosed) return;

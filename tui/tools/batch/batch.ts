@@ -5,6 +5,8 @@ import type { Expectation } from './expectation.js';
 import type { SourceLocation } from './source.js';
 import type { Template } from './template.js';
 
+export const STRUCTURED_EXTENSIONS = ['.yaml', '.yml', '.json'];
+
 export interface Batch {
   readonly file: string;
   readonly name: string;

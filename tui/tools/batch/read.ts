@@ -9,7 +9,7 @@ import { describeSystemError } from '../../../protocol/platform/system-error.js'
 import { didYouMean } from '../../../protocol/util/closest-name.js';
 import { decodeText, TextDecodingError } from '../../../protocol/util/text-decoding.js';
 import { isBlankLine } from '../../syntax/lexer.js';
-import type { Batch } from './batch.js';
+import { type Batch, STRUCTURED_EXTENSIONS } from './batch.js';
 import { type CompileContext, compileBatch } from './compile.js';
 import { BATCH_LIMITS } from './limits.js';
 import { patchSchemaErrors } from './patch.js';
@@ -22,8 +22,6 @@ import { normalizeNumbers } from './yaml-numbers.js';
 export interface BatchReadOptions {
   readonly set: ReadonlyMap<string, unknown>;
 }
-
-export const STRUCTURED_EXTENSIONS = ['.yaml', '.yml', '.json'];
 
 /** @throws ConcordError BAD_CONFIG with all errors in its details, or USAGE if the file cannot be read */
 export function readBatch(file: string, options: BatchReadOptions): Batch {

@@ -3,7 +3,7 @@ import { mkdtempDisposableSync, readFileSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { JunitReport } from '../../../../../tui/cli/junit-report.js';
+import { JunitReport, resetJunitReport } from '../../../../../tui/cli/junit-report.js';
 import { EXIT } from '../../../../../tui/line-mode/exit-code.js';
 import { StepCases } from '../../../../../tui/tools/batch/report-junit.js';
 import { runBatchText } from '../../../../support/tui/batch-harness.js';
@@ -41,6 +41,26 @@ describe('the JUnit report of a batch', () => {
     report.setResult(1, suite, EXIT.interrupted);
     expect(countErrors()).to.equal(1);
   });
+
+  for (const [line, isReplaced] of [
+    ['run --set x a.yaml --junit old.txt', true],
+    ['--timeout never drill --junit=old.txt a.yaml', true],
+    ['run a.yaml --connect --junit old.txt', true],
+    ['--conect host --tmep run a.yaml --junit old.txt', true],
+    ['run --junit old.xml', true],
+    ['run --timeout 5s --junit old.txt', false],
+    ['run old.txt --junit old.txt', false],
+    ['run a.yaml --junit old.xml --help', false],
+    ['run a.yaml -- --junit old.xml', false],
+    ['--temp with-lock run tests --junit old.xml', false],
+  ] as const)
+    it(`${isReplaced ? 'replaces' : 'keeps'} the file before \`${line}\` is validated`, () => {
+      using directory = mkdtempDisposableSync(join(tmpdir(), 'junit-'));
+      const path = join(directory.path, line.includes('.xml') ? 'old.xml' : 'old.txt');
+      writeFileSync(path, 'stale');
+      resetJunitReport(line.split(' ').map((arg) => arg.replace(/old\.\w+/, () => path)));
+      expect(readFileSync(path, 'utf8')).to.include(isReplaced ? '<error' : 'stale');
+    });
 
   it('does not replace a batch file', () => {
     for (const path of ['missing/first.yaml', 'missing/./plain.txt'])
