@@ -1,5 +1,6 @@
 /** Starts clusters for application tests, with any test runner. */
 import { dirname } from 'node:path';
+import { TIME_SKIPS } from '../protocol/client/adapters/bullmq/worker-link.js';
 import { checkClientId } from '../protocol/client/client-id.js';
 import { type Cluster, type ConnectOptions, connect } from '../protocol/client/index.js';
 import { CLUSTER_OPTIONS } from '../protocol/client/options.js';
@@ -351,6 +352,7 @@ function createTestCluster(supervisor: Supervisor, faultMode: FaultMode): TestCl
       rejectSurplus('advance', unused);
       const skipped_ms = checkDuration('ms', ms, LONG_DURATION_MS_MAX);
       await runCommand((call) => advanceTime(skipped_ms, call));
+      TIME_SKIPS.publish(skipped_ms);
     },
     kill: nodeAction('kill'),
     stop: nodeAction('stop'),

@@ -64,6 +64,8 @@ export const ENTRY_KINDS = {
   gone: 35,
   /** Confirms that a leader has written the audit lines of all commands up to a log index: [index]. Version 11. */
   audited: 36,
+  /** The time that a temporary cluster has skipped since its start: [total in ms]. In shards; version 11. */
+  skipped: 37,
 } as const;
 
 /** Maximum number of sessions in one `sweep` or `expire` entry. Further sessions wait for the next entry. */
@@ -138,6 +140,7 @@ export type DecodedEntry =
   | { readonly kind: 'revoke'; readonly revocations: readonly Revocation[] }
   | { readonly kind: 'tick' | 'digest' }
   | { readonly kind: 'audited'; readonly index: number }
+  | { readonly kind: 'skipped'; readonly total_ms: number }
   | ({ readonly kind: 'pressure' } & PressureDecision)
   | { readonly kind: 'fences'; readonly floor: number; readonly exemptions?: ExemptionChanges }
   | {
@@ -169,6 +172,7 @@ const EXPIRE_PAYLOAD = list(u53, ENTRY_SESSIONS_MAX);
 const REVOKE_PAYLOAD = list(tuple(PERMISSION_LIST, list(u53, ENTRY_SESSIONS_MAX)), REVOCATIONS_MAX);
 const FENCES_PAYLOAD = tuple(u53);
 const AUDITED_PAYLOAD = tuple(u53);
+const SKIPPED_PAYLOAD = tuple(u53);
 const FENCE_LIST = list(tuple(text(LIMITS.name_length_max), u53), EXEMPTIONS_PER_ENTRY_MAX);
 const EXEMPTING_FENCES_PAYLOAD = tuple(u53, FENCE_LIST, FENCE_LIST);
 const PRESSURE_PAYLOAD = tuple(orNull(u32), u53);
@@ -211,6 +215,7 @@ export const ENTRY_PAYLOADS: Partial<Record<keyof typeof ENTRY_KINDS, readonly F
   settled: [SETTLED_PAYLOAD],
   gone: [REMOVAL_PAYLOAD],
   audited: [AUDITED_PAYLOAD],
+  skipped: [SKIPPED_PAYLOAD],
 };
 
 const TICK_ENTRY: DecodedEntry = { kind: 'tick' };
@@ -273,6 +278,10 @@ export function encodeDigestEntry(): Buffer {
 
 export function encodeAuditedEntry(index: number): Buffer {
   return withHeader(ENTRY_KINDS.audited, 1, encode([index]));
+}
+
+export function encodeSkippedTimeEntry(total_ms: number): Buffer {
+  return withHeader(ENTRY_KINDS.skipped, 1, encode([total_ms]));
 }
 
 /** After this entry, a Raft group rejects tokens below `floor` that are not exempt, and deletes its records of them. */
@@ -365,6 +374,10 @@ export function decodeEntry(bytes: Buffer): DecodedEntry | undefined {
       case ENTRY_KINDS.audited: {
         const [index] = AUDITED_PAYLOAD.check(decode(bytes.subarray(1)));
         return { kind: 'audited', index };
+      }
+      case ENTRY_KINDS.skipped: {
+        const [total_ms] = SKIPPED_PAYLOAD.check(decode(bytes.subarray(1)));
+        return { kind: 'skipped', total_ms };
       }
       case ENTRY_KINDS.fences: {
         const [floor] = FENCES_PAYLOAD.check(decode(bytes.subarray(1)));

@@ -6,10 +6,12 @@ import { list, oneOf, u53 } from '../../protocol/encoding/fields.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { NodeCache } from '../cache/node-cache.js';
-import { encodeTickEntry } from '../engine/log-entries.js';
+import { encodeSkippedTimeEntry, encodeTickEntry } from '../engine/log-entries.js';
+import { RULES_V11 } from '../engine/rules.js';
 import type { Groups } from '../replication/groups/groups.js';
 import { type Replica, toProposal } from '../replication/replicas/replica.js';
 import { CoherenceService } from '../services/cache/coherence-service.js';
+import { ShardQueueService } from '../services/queues/queues.js';
 
 /** Keeps the cluster's time far below the year 10000, which ISO 8601 dates and cron schedules cannot express. */
 const SKIPPED_YEARS_MAX = 1000;
@@ -19,7 +21,7 @@ const IDLE_CHECK_MS = 5;
 /** The share of its request's timeout after which a step reports what it has completed. */
 const WAIT_TIME_SHARE = 0.9;
 
-const stepField = oneOf('drop', 'settle', 'skip');
+const stepField = oneOf('drop', 'settle', 'skip', 'total');
 const sessionsField = list(u53, LIMITS.members_max);
 
 export interface SkippedTime {
@@ -53,6 +55,7 @@ export class TimeSkipper {
     const deadline = this.#host.now() + deadline_ms * WAIT_TIME_SHARE;
     const step = stepField.check(argument['step']);
     if (step === 'skip') done(skip(skippedTime, u53.check(argument['id']), u53.check(argument['ms'])));
+    else if (step === 'total') done(skippedTime.total_ms);
     else if (step === 'drop') this.#dropExpiringLines(deadline, done);
     else this.#settleGroups(new Set(sessionsField.check(argument['caches'])), deadline, done);
   }
@@ -97,8 +100,16 @@ export class TimeSkipper {
   #settleGroup(replica: Replica, caches: ReadonlySet<number>, dates: Record<string, number>): StepCheck {
     const { raft } = replica;
     const { term } = raft;
+    const findUnloggedTotal = () => {
+      const total_ms = this.#host.options.skippedTime?.total_ms;
+      const queues = replica.machine.service(ShardQueueService);
+      if (queues === undefined) return undefined;
+      return total_ms === queues.lifecycle.skips.total_ms ? undefined : total_ms;
+    };
     // The batch of a tick begins with a timestamp if the time has moved, and its commit confirms the leadership.
     const proposeTick = () => {
+      const total_ms = findUnloggedTotal();
+      if (total_ms !== undefined) replica.propose(toProposal(encodeSkippedTimeEntry(total_ms), RULES_V11), null);
       replica.propose(toProposal(encodeTickEntry()), null);
       return raft.log.last + 1;
     };
@@ -108,7 +119,7 @@ export class TimeSkipper {
       if (replica.readableIndex < awaitedIndex) return false;
       const { machine } = replica;
       // The leader would propose this entry too, but only after a pause.
-      if (machine.hasDueWork) {
+      if (machine.hasDueWork || findUnloggedTotal() !== undefined) {
         awaitedIndex = proposeTick();
         return false;
       }

@@ -67,6 +67,13 @@ export function explainEntry(bytes: Buffer): EntryDescription {
       return explain('digest', 0, 'compare replicas');
     case 'audited':
       return explain('audited', 0, `audited ${entry.index}`, `the audit log is complete up to entry ${entry.index}`);
+    case 'skipped':
+      return explain(
+        'skipped',
+        0,
+        `skipped ${entry.total_ms} ms`,
+        `the cluster has skipped ${entry.total_ms} ms in all`,
+      );
     case 'fences': {
       const state = entry.exemptions === undefined ? 'no longer held' : 'discarded, unless still held';
       return explain('fences', 0, `fencing tokens below ${entry.floor} are ${state}`);

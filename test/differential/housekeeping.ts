@@ -11,12 +11,14 @@ import {
   encodeRemovalEntry,
   encodeRevokeEntries,
   encodeShardsSettledEntry,
+  encodeSkippedTimeEntry,
   encodeSweepEntry,
   encodeTickEntry,
   encodeTimestampEntry,
   encodeTokenFloorEntry,
   type InternalEntry,
 } from '../../node/engine/log-entries.js';
+import { RULES_V11 } from '../../node/engine/rules.js';
 import { ClusterMap } from '../../node/services/cluster/cluster-map.js';
 import { ShardQueueService } from '../../node/services/queues/queues.js';
 import { RESOURCE_KINDS } from '../../protocol/schema/primitives/permissions.js';
@@ -43,6 +45,13 @@ export class HousekeepingGenerator {
     tick: () => encodeTickEntry(),
     digest: encodeDigestEntry,
     audited: () => encodeAuditedEntry(this.#pair.index),
+    skipped: () => {
+      const { machine } = this.#pair;
+      // A leader proposes this entry only in a batch of version 11.
+      if (machine.rules.version < RULES_V11) return encodeTickEntry();
+      const { total_ms = 0 } = machine.service(ShardQueueService)?.lifecycle.skips ?? {};
+      return encodeSkippedTimeEntry(Math.max(0, total_ms + this.#random.pick([0, 1, 300, 60_000, 86_400_000, -1000])));
+    },
     sweep: () => encodeSweepEntry(this.#clients.sessionIdBound, this.#pickSessions()),
     expire: () => encodeExpireEntry(this.#pickSessions()),
     revoke: () => {

@@ -20,6 +20,7 @@ const SINCE_BY_ENTRY_KIND: Record<keyof typeof ENTRY_KINDS, number> = {
   chunkReader: 8,
   exemptingFences: 9,
   audited: 11,
+  skipped: 11,
 };
 
 /** Latin-1 and a sample of other characters, all of which have the same category in every version of Unicode. */

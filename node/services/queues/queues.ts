@@ -404,8 +404,9 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
   }
 
   applyInternalEntry(entry: InternalEntry, at: Position): boolean {
-    if (entry.kind !== 'pressure' || at.rulesVersion < RULES_V6) return this.schedules.applyPlanEntry(entry, at);
-    this.lifecycle.pressure.apply(entry);
+    if (entry.kind === 'skipped') this.lifecycle.skipTime(entry.total_ms, at.time);
+    else if (entry.kind !== 'pressure' || at.rulesVersion < RULES_V6) return this.schedules.applyPlanEntry(entry, at);
+    else this.lifecycle.pressure.apply(entry);
     return true;
   }
 

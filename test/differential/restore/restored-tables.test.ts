@@ -54,7 +54,7 @@ const LEFT_OUT: Readonly<Record<string, string>> = {
     queues.dead_errors.uncounted queues.retry_errors.uncounted queues.flows.children.uncounted`,
   'it only selects a warning': 'queues.finished.requested',
   'the target shard has its own': `rules floor dates dates.spread dates.estimate fences.seen fences.numbers
-    fences.exempt fences.waits fences.superseding queues.pressure queues.pressure.growing cache.versions`,
+    fences.exempt fences.waits fences.superseding queues.pressure queues.pressure.growing queues.skips cache.versions`,
 };
 
 class ListedTables extends Tables {

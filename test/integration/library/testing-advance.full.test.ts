@@ -1,10 +1,13 @@
 /** Tests `testCluster.advance()` and the command `advance` on real nodes. */
 import { execFile } from 'node:child_process';
+import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import { Queue, Worker } from 'bullmq';
 import { expect } from 'chai';
+import { createBullMQBackend } from '../../../protocol/client/adapters/bullmq.js';
 import type { Cluster } from '../../../protocol/client/index.js';
 import type { NodeState } from '../../../protocol/schema/node-state.js';
 import { findFreeAddresses } from '../../../tui/supervisor/ports.js';
@@ -88,6 +91,26 @@ describe('skipping time', function () {
       await testCluster.advance('7d');
       expect([await once.size(), await skip.size()]).to.deep.equal([days, 0]);
       expect((await once.schedules())[0]?.next_ms).to.be.a('number');
+    }
+  });
+
+  it('wakes a BullMQ worker of this process that has reached its limiter', async () => {
+    const backend = createBullMQBackend(client);
+    const options = { connection: {}, limiter: { max: 1, duration: HOUR_MS }, maximumRateLimitDelay: HOUR_MS };
+    const queue = new Queue('limited', { connection: {} }, backend);
+    await queue.addBulk([1, 2, 3].map((data) => ({ name: 'job', data })));
+    const worker = new Worker('limited', async () => {}, options, backend);
+    try {
+      await once(worker, 'completed');
+      await testCluster.advance('40m');
+      expect(await queue.getWaitingCount()).to.equal(2);
+      await Promise.all([
+        once(worker, 'completed', { signal: AbortSignal.timeout(30_000) }),
+        testCluster.advance('40m'),
+      ]);
+      expect(await queue.getWaitingCount()).to.equal(1);
+    } finally {
+      await Promise.all([worker.close(), queue.close()]);
     }
   });
 
@@ -183,6 +206,29 @@ describe('skipping time', function () {
       const file = join(directory, 'batch.yaml');
       writeFileSync(file, `version: 1\ntemp: true\nsteps: [${steps.join(', ')}]\n`);
       await runNode([CLI, 'run', file]);
+    });
+
+    it('moves the next runs that `schedule` prints', async () => {
+      await using single = await startTestCluster({ nodes: 1 });
+      await single.advance('100d');
+      for (const timing of [
+        ['--every', '1m'],
+        ['--cron', '* * * * *'],
+      ]) {
+        const { stdout } = await runNode([
+          CLI,
+          '--data',
+          single.folder,
+          'schedule',
+          'q',
+          's',
+          '1',
+          ...timing,
+          '--json',
+        ]);
+        const [first] = JSON.parse(stdout).result.next;
+        expect(Math.round((Date.parse(first) - Date.now()) / (24 * HOUR_MS))).to.equal(100);
+      }
     });
 
     it('is refused by a local cluster that keeps its data, even with --faults', async () => {

@@ -88,6 +88,8 @@ export interface JobHistory {
   readonly drainedAt: number;
   /** Converts a time to wall-clock time, which also advances while all nodes are stopped. Default: no conversion. */
   readonly wallTimeAt?: (time: number) => number;
+  /** The number of times that the cluster has skipped time. Each skip can end a deduplication window. Default: 0. */
+  readonly timeSkipCount?: number;
 }
 
 /** The reason for a redelivery. */
@@ -371,13 +373,14 @@ class JobChecker {
     }
   }
 
-  /** Checks that produce requests with the same deduplication ID create only one message. */
+  /** Checks that produce requests with the same deduplication ID create only one message per window. */
   #checkDeduplication(): void {
+    const windowCount = 1 + (this.#history.timeSkipCount ?? 0);
     const deduplicated = this.#history.produces.filter(({ dedup, ending }) => dedup !== '' && ending === 'ok');
     for (const [name, products] of groupBy(deduplicated, ({ queue, dedup }) => `${queue} ${dedup}`)) {
       const ids = new Set(products.map(({ id }) => id));
       const first = products.filter(({ duplicate }) => duplicate === false);
-      if (ids.size > 1 || first.length > 1)
+      if (ids.size > windowCount || first.length > windowCount)
         this.#reportViolation(`${name} was not deduplicated: it has the IDs ${[...ids].join()}`);
     }
   }

@@ -124,6 +124,17 @@ export class SimulatedNodes extends SimulatedEnvironment {
   readonly #snapshotListeners: SnapshotListener[] = [];
   readonly #discardListeners: ((id: string) => void)[] = [];
   readonly #wallTimeSkips: { readonly at: number; readonly ms: number }[] = [];
+  /** Replaces the file that the nodes of a temporary cluster share. A skip moves the true time, but no machine's clock. */
+  readonly #skippedTime = {
+    ids: new Set<number>(),
+    total_ms: 0,
+    has: (id: number): boolean => this.#skippedTime.ids.has(id),
+    add: (id: number, ms: number): void => {
+      this.#skippedTime.ids.add(id);
+      this.#skippedTime.total_ms += ms;
+      this.#moveWallTime(ms);
+    },
+  };
   readonly raftChecker: RaftChecker;
   protected failure: Error | null = null;
 
@@ -165,6 +176,15 @@ export class SimulatedNodes extends SimulatedEnvironment {
   skipWallTime(ms: number): void {
     const up = this.ids.filter((id) => this.isUp(id));
     if (up.length > 0) throw new Error(`cannot skip wall-clock time while ${up} are running`);
+    this.#moveWallTime(ms);
+  }
+
+  /** The number of skips by `advance`. */
+  get timeSkipCount(): number {
+    return this.#skippedTime.ids.size;
+  }
+
+  #moveWallTime(ms: number): void {
     this.note(`wall-clock time skips ahead by ${ms} ms`);
     this.#wallTimeSkips.push({ at: this.time.now(), ms });
   }
@@ -362,6 +382,7 @@ export class SimulatedNodes extends SimulatedEnvironment {
       ...(this.options.files && { files: this.options.files }),
       ...(this.options.limits && { limits: this.options.limits }),
       ...(this.options.probesQuorum && { http: 'simulated' }),
+      skippedTime: this.#skippedTime,
       version: '0',
       pid: 1,
     };
@@ -415,7 +436,8 @@ export class SimulatedNodes extends SimulatedEnvironment {
 
   #createMachine(id: string, isJoiner: boolean): SimulatedMachine {
     const address = `127.0.0.1:${7101 + this.machines.size}`;
-    const machine = new SimulatedMachine(id, address, isJoiner, this.#createStorage(id), () => this.wallTime);
+    const readClock = () => this.wallTime - this.#skippedTime.total_ms;
+    const machine = new SimulatedMachine(id, address, isJoiner, this.#createStorage(id), readClock);
     machine.clockError_ms = this.options.wrong_ms?.(this.streams.get(`wall clock ${id}`)) ?? 0;
     this.network.members.add(id);
     this.machines.set(id, machine);

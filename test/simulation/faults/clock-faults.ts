@@ -1,5 +1,7 @@
-/** Faults that set a wall clock wrong, or stop the whole cluster for hours of wall-clock time. */
+/** Faults that set a wall clock wrong, stop the whole cluster for hours of wall-clock time, or skip time. */
 
+import { ConcordError } from '../../../protocol/errors.js';
+import { advanceSimulatedTime } from '../cluster/advance.js';
 import type { Dice } from '../seeds/seed-config.js';
 import { type FaultContext, type FaultInjector, noCleanup, pickNode } from './fault-context.js';
 
@@ -66,6 +68,18 @@ export const WALL_CLOCK_FAULTS = {
       isOver = true;
       restartAll(context);
     };
+  },
+} satisfies Record<string, FaultInjector>;
+
+/** Only a temporary cluster skips time, so no seed draws this fault. A run must schedule it. */
+export const SKIP_FAULTS = {
+  'time skipped': (context) => {
+    const { cluster } = context;
+    advanceSimulatedTime(cluster, drawOutageMs(context)).catch((error) => {
+      // Other faults can make the skip time out.
+      if (!(error instanceof ConcordError)) cluster.fail(error);
+    });
+    return noCleanup;
   },
 } satisfies Record<string, FaultInjector>;
 

@@ -4,7 +4,7 @@ import type { SimulatedCluster } from '../cluster/cluster.js';
 import type { DiskOperation } from '../environment/disk-faults.js';
 import { CACHE_FAULTS } from './cache-faults.js';
 import { CLIENT_FAULTS } from './client-faults.js';
-import { SKEW_FAULTS, WALL_CLOCK_FAULTS } from './clock-faults.js';
+import { SKEW_FAULTS, SKIP_FAULTS, WALL_CLOCK_FAULTS } from './clock-faults.js';
 import {
   blockLinks,
   type FaultInjector,
@@ -291,6 +291,7 @@ export const CLUSTER_FAULTS = {
   ...DISCARD_FAULTS,
   ...UPGRADE_FAULTS,
   ...SLOW_NODE_FAULTS,
+  ...SKIP_FAULTS,
 };
 
 export type FaultName = keyof typeof CLUSTER_FAULTS;

@@ -1,6 +1,7 @@
 /** Runs simulator seeds: real nodes and real clients under all the faults that they must survive. */
 
 import { expect } from 'chai';
+import { SKIP_FAULTS } from '../faults/clock-faults.js';
 import { CLUSTER_FAULTS, type FaultName } from '../faults/cluster-faults.js';
 import { SLOW_NODE_FAULTS } from '../faults/slow-node-faults.js';
 import { DISCARD_FAULTS } from '../faults/storage-faults.js';
@@ -13,9 +14,9 @@ const CANDIDATE_SEEDS = 3000;
 const RUNS_MAX = 30;
 const SCHEDULED_FAULTS_MAX = 12;
 
-/** The tests of `small-disks`, `web-cache` and `slow-nodes` cover the faults that only those workloads have. */
+/** The tests of `small-disks`, `web-cache`, `slow-nodes` and time skips cover the faults that only they have. */
 const FAULT_NAMES = Object.keys(CLUSTER_FAULTS).filter(
-  (name) => !(name in DISCARD_FAULTS || name in UPGRADE_FAULTS || name in SLOW_NODE_FAULTS),
+  (name) => !(name in DISCARD_FAULTS || name in UPGRADE_FAULTS || name in SLOW_NODE_FAULTS || name in SKIP_FAULTS),
 ) as FaultName[];
 
 const findMissingFaults = (outcomes: readonly SeedOutcome[]) =>

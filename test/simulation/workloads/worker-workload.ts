@@ -137,6 +137,7 @@ export class WorkerWorkload implements ClientWorkload {
       hasEnded,
       wallTimeSince: (queue) => this.#wallTimeSinceByQueue.get(queue) ?? Number.POSITIVE_INFINITY,
       wallTimeAt: (time) => this.#cluster.wallTimeAt(time),
+      timeSkipCount: this.#cluster.timeSkipCount,
     });
     const [first] = violations;
     if (first !== undefined) throw new InvariantViolation(`Work queues: ${first}`);

@@ -131,6 +131,11 @@ export const SKIPPED_DURATIONS: Readonly<Record<string, DurationCase>> = {
     await (await deliverJob(client, name)).reject();
     return async () => (await client.queue(name).purge({ state: 'dead', older_than_ms: HOUR_MS })) === 1;
   },
+  'queue.dedup_window_ms': queueCase({ dedup_window_ms: HOUR_MS }, async (client, name) => {
+    const produce = () => client.queue(name).produce(1, { dedup: 'd' });
+    await produce();
+    return async () => (await produce().then(() => client.queue(name).size())) === 2;
+  }),
   'queue.rate_period_ms': queueCase({ rate: 1, rate_period_ms: HOUR_MS }, exhaustRate({})),
   'queue.group_rate_period_ms': queueCase(
     { group_rate: 1, group_rate_period_ms: HOUR_MS },
@@ -226,7 +231,6 @@ export const UNSKIPPED_DURATIONS: Readonly<Record<string, readonly string[]>> = 
     'bullmq.visibility_ms',
     'bullmq.lock_ms',
   ],
-  "A producer's retry must stay a duplicate, even after an outage.": ['queue.dedup_window_ms'],
   'A temporary cluster has no users.': ['user.ttl_ms'],
   'A former holder needs real time to stop.': ['lock.delay_ms'],
   "The caller's own timer measures the wait.": [

@@ -20,7 +20,7 @@ import { HashIndex } from './hash-index.js';
 /** Memory per deduplication ID in addition to its text: the message index slot, the timestamp and the hash slot. */
 export const DEDUP_ID_OVERHEAD_BYTES = 60;
 
-/** Size of the arrival time (cluster time) that precedes the text of a stored deduplication ID. */
+/** Size of the arrival time (cluster time plus skipped time) that precedes the text of a stored deduplication ID. */
 const TIMESTAMP_BYTES = 6;
 
 /** Expired IDs are removed together at multiples of this interval, so that each needs no log entry of its own. */
@@ -36,18 +36,25 @@ class DedupIdStore extends MessageStore {
 export class DedupWindow implements JobFeature {
   readonly #windowDurationOf: (queue: string) => number;
   readonly #rulesVersion: () => number;
+  readonly #skips: { readonly elapsed_ms: number };
   readonly #ids = new DedupIdStore();
   /** For each queue, the message ID up to which all deduplication IDs are invalidated. */
   readonly #invalidatedUpToByQueue: Table<string, number>;
   /** Derived index: for each queue, the message IDs by the hash of their deduplication ID. */
   readonly #hashIndexByQueue = new Map<string, HashIndex>();
-  /** Derived index of (cluster time at which the queue's oldest deduplication ID expires, queue). */
+  /** Derived index of (cluster time plus skipped time at which the queue's oldest deduplication ID expires, queue). */
   readonly #queuesByExpiry: SortedIndex<readonly [number, string], null> = createIndex(
     tupleKey('number', 'string').compare,
   );
   readonly #expiryByQueue = new Map<string, number>();
 
-  constructor(tables: Tables, windowOf: (queue: string) => number, rulesVersion: () => number) {
+  constructor(
+    tables: Tables,
+    windowOf: (queue: string) => number,
+    rulesVersion: () => number,
+    skips = { elapsed_ms: 0 },
+  ) {
+    this.#skips = skips;
     this.#rulesVersion = rulesVersion;
     this.#windowDurationOf = windowOf;
     tables.add(DEDUP_IDS_TABLE, this.#ids);
@@ -77,18 +84,19 @@ export class DedupWindow implements JobFeature {
   /** The part of `bytesOf` that has expired. IDs expire in order, so this reads only one page in full. */
   expiredBytesOf(queue: string, time: number): number {
     const pages = this.#ids.find(queue)?.backlogs()[0]?.pages ?? [];
+    const now = time + this.#skips.elapsed_ms;
     const overhead = DEDUP_ID_OVERHEAD_BYTES - TIMESTAMP_BYTES;
     let bytes = 0;
     let lastPage: (typeof pages)[number] | undefined;
     for (const page of pages) {
       if (page.liveCount === 0) continue;
       const slot = page.firstReadySlot();
-      if (this.#expiryOf(queue, page.idAt(slot), page.bodyAt(slot)) > time) break;
+      if (this.#expiryOf(queue, page.idAt(slot), page.bodyAt(slot)) > now) break;
       bytes += page.bytes + page.liveCount * overhead;
       lastPage = page;
     }
     for (const [id, body] of lastPage?.messages() ?? [])
-      if (this.#expiryOf(queue, id, body) > time) bytes -= body.length + overhead;
+      if (this.#expiryOf(queue, id, body) > now) bytes -= body.length + overhead;
     return bytes;
   }
 
@@ -104,14 +112,14 @@ export class DedupWindow implements JobFeature {
     const messageId = hashIndex.find(hashDedupId(probe), (id) => {
       const body = this.#ids.find(queue)?.findBody(id);
       if (body?.compare(probe, TIMESTAMP_BYTES, probe.length, TIMESTAMP_BYTES) !== 0) return false;
-      return this.#expiryOf(queue, id, body) > time;
+      return this.#expiryOf(queue, id, body) > time + this.#skips.elapsed_ms;
     });
     return messageId === 0 ? undefined : messageId;
   }
 
   /** Adds a deduplication ID, which must not already be active in the queue's deduplication window. */
   add(queue: string, dedupId: string, id: number, time: number): void {
-    const body = encodeDedupId(dedupId, time);
+    const body = encodeDedupId(dedupId, time + this.#skips.elapsed_ms);
     this.#ids.getOrCreate(queue).append(id, body);
     this.#hashIndexOf(queue).add(hashDedupId(body), id);
     if (!this.#expiryByQueue.has(queue)) this.updateExpiry(queue);
@@ -121,7 +129,7 @@ export class DedupWindow implements JobFeature {
   removeExpired(queue: string, time: number, addedCount: number, bytes_max: number): void {
     for (let remaining = 2 * addedCount; remaining > 0;) {
       const [[expiresAt, oldestQueue]] = this.#queuesByExpiry.first() ?? [[Number.POSITIVE_INFINITY, '']];
-      if (expiresAt > time) break;
+      if (expiresAt > time + this.#skips.elapsed_ms) break;
       remaining -= this.#removeExpiredFrom(oldestQueue, time, remaining);
     }
     while (this.bytesOf(queue) > bytes_max && this.#removeExpiredFrom(queue, time, addedCount) > 0);
@@ -133,7 +141,7 @@ export class DedupWindow implements JobFeature {
   deadline(): number {
     const expiresAt = lowestKeyElement(this.#queuesByExpiry);
     if (expiresAt === Number.POSITIVE_INFINITY || this.#rulesVersion() < RULES_V10) return Number.POSITIVE_INFINITY;
-    return Math.ceil(expiresAt / REMOVAL_INTERVAL_MS) * REMOVAL_INTERVAL_MS;
+    return Math.ceil(Math.max(0, expiresAt - this.#skips.elapsed_ms) / REMOVAL_INTERVAL_MS) * REMOVAL_INTERVAL_MS;
   }
 
   advance(at: Instant): void {
@@ -191,7 +199,7 @@ export class DedupWindow implements JobFeature {
     const hashIndex = this.#hashIndexOf(queue);
     let count = 0;
     for (let first = ids.firstReady(); first !== undefined && count < limit; first = ids.firstReady()) {
-      if (this.#expiryOf(queue, first.id, first.body) > time) break;
+      if (this.#expiryOf(queue, first.id, first.body) > time + this.#skips.elapsed_ms) break;
       hashIndex.delete(hashDedupId(first.body), first.id);
       ids.removeAt(first);
       count++;

@@ -38,6 +38,7 @@ import { GroupThrottles } from '../throttling/group-throttles.js';
 import { QueueThrottles } from '../throttling/queue-throttles.js';
 import { RateLimiter } from '../throttling/rate-limiter.js';
 import { ChangedQueues } from './changed-queues.js';
+import { LoggedSkips } from './logged-skips.js';
 import { QueueSettingsStore } from './settings.js';
 
 export abstract class QueueStores {
@@ -49,6 +50,7 @@ export abstract class QueueStores {
   readonly settings: QueueSettingsStore;
   /** The deduplication IDs of recurring messages, and of all messages until the shard has wall-clock time. */
   readonly recurringDedupIds: RecurringDedupIds;
+  readonly skips: LoggedSkips;
   readonly dedupWindow: DedupWindow;
   readonly quarantine: PoisonQuarantine;
   readonly deadLetterReasons: DeadLetterReasons;
@@ -96,10 +98,12 @@ export abstract class QueueStores {
     this.restores = new RestoreMarks(tables, messages);
     this.chunks = new JobChunks(tables, limits);
     this.recurringDedupIds = new RecurringDedupIds(tables);
+    this.skips = new LoggedSkips(tables);
     this.dedupWindow = new DedupWindow(
       tables,
       (queue) => this.settings.get(queue).dedup_window_ms,
       () => this.rules.version,
+      this.skips,
     );
     this.quarantine = new PoisonQuarantine(tables);
     this.ids = new MessageIds(tables);
@@ -145,6 +149,11 @@ export abstract class QueueStores {
   /** Has the queue's waiting consumers served at the end of this command, or else by the next log entry. */
   wake(queue: string): void {
     this.wokenQueues.put(queue, 0);
+  }
+
+  /** Applies a `skipped` entry at the cluster time `time`. */
+  skipTime(total_ms: number, time: number): void {
+    for (const queue of this.rates.skip(this.skips.record(total_ms), time)) this.wake(queue);
   }
 
   /** A deduplication window of 0 discards all deduplication IDs of the queue. */

@@ -13,7 +13,14 @@ import { createIndex, lowestKeyElement, type SortedIndex, type Table } from '../
 import { stringKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import type { JobFeature, ServeWaiters } from '../core/job-feature.js';
-import { countDeliveriesAt, type RateWindow, WINDOW_SLOTS_MAX, windowFullUntil, withDelivery } from './rate-window.js';
+import {
+  countDeliveriesAt,
+  type RateWindow,
+  WINDOW_SLOTS_MAX,
+  windowFullUntil,
+  withDelivery,
+  withSkippedTime,
+} from './rate-window.js';
 
 const SECOND_US = 1_000_000;
 /** How long before its paced time a message can be delivered, in µs. */
@@ -109,6 +116,18 @@ export class RateLimiter implements JobFeature {
     const window = withDelivery(this.#windowByQueue.get(queue) ?? [], time);
     this.#windowByQueue.put(queue, window);
     this.#put(queue, { rate, next_us: nextPacedTime(paced_us + intervalOf(rate), window, rate, time) }, time);
+  }
+
+  /** Makes all deliveries `ms` older. Returns the queues that were throttled. */
+  skip(ms: number, time: number): string[] {
+    const throttled = Array.from(this.#throttledQueues.scan(), ([[, queue]]) => queue);
+    for (const [queue, { rate, next_us }] of [...this.#table.scan()]) {
+      this.#throttledQueues.delete([earliestDeliveryTime(next_us), queue]);
+      const window = this.#windowByQueue.get(queue);
+      if (window !== undefined) this.#windowByQueue.put(queue, withSkippedTime(window, ms));
+      this.#put(queue, { rate, next_us: Math.max(0, next_us - ms * 1000) }, time);
+    }
+    return throttled;
   }
 
   /** Serves the throttled queues that can deliver again. */

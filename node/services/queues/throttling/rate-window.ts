@@ -34,6 +34,11 @@ export function withoutExpiredSlots(window: RateWindow, time: number, { length_m
   return window.filter(([last_ms]) => last_ms + length_ms > time);
 }
 
+/** Makes the deliveries `ms` older. Those that would precede the start of cluster time no longer count. */
+export function withSkippedTime(window: RateWindow, ms: number): RateWindow {
+  return window.filter(([last_ms]) => last_ms >= ms).map(([last_ms, count]) => [last_ms - ms, count]);
+}
+
 export function withDelivery(window: RateWindow, time: number, shape = ONE_SECOND): RateWindow {
   const slots = withoutExpiredSlots(window, time, shape);
   const [last_ms, count] = slots.at(-1) ?? [Number.NEGATIVE_INFINITY, 0];

@@ -17,6 +17,7 @@ const UNUSED_TABLES_BY_REASON: Readonly<Record<string, readonly string[]>> = {
     'dates.estimate',
     'dates.spread',
     'floor',
+    'queues.skips',
   ],
   'is written only by earlier releases and their clients, or by the upgrade of their rows': [
     'cache.loads.waiters',

@@ -5,8 +5,8 @@ import { ConcordError } from '../../../../protocol/errors.js';
 import type { CommandCall } from '../../../connection/command-call.js';
 import { formatDuration } from '../../../format/format.js';
 import { adminQuery, queryMembers } from '../../../health/cluster-status.js';
-import { formatList } from '../../../syntax/names.js';
 import { defineCommand } from '../define-command.js';
+import { runAdvanceSteps } from './advance-steps.js';
 
 /** The default time limit. After a node has failed, the command waits for elections and for its cache's session. */
 const TIMEOUT_MS_MIN = 15_000;
@@ -34,45 +34,28 @@ export const ADVANCE_COMMANDS = {
   }),
 } as const;
 
-/** The value of each Raft group's wall-clock timeline, in ms. */
-type GroupDates = ReadonlyMap<string, number>;
-
 /** Skips `ms`, and waits for the work that becomes due. Returns the total skipped time in ms. @throws ConcordError */
 export async function advanceTime(ms: number, call: CommandCall): Promise<number> {
   await call.awaitBootstrap();
   const deadline = now() + (call.explicit_timeout_ms ?? Math.max(call.timeout_ms, TIMEOUT_MS_MIN));
-  // Unflushed cache writes and new cron schedules count their time from a later log entry, which must precede the skip.
-  const before = await settle(new Map(), deadline, call);
-  try {
-    const totals = await sendStep<number>({ step: 'skip', id: randomInt(2 ** 48 - 1), ms }, call);
-    if (totals.length === 0) throw new ConcordError('UNREACHABLE', 'no node has responded');
-    await settle(new Map([...before].map(([group, date]) => [group, date + ms])), deadline, call);
-    return Math.max(...totals);
-  } catch (error) {
-    if (!(error instanceof ConcordError) || error.code === 'INVALID') throw error;
-    const message = `the time may have been skipped, so do not repeat \`advance\`: ${error.message}`;
-    throw new ConcordError(error.code, message, { details: error.details, definite: false });
-  }
+  const cluster = await call.cluster();
+  return await runAdvanceSteps(randomInt(2 ** 48 - 1), ms, {
+    groups: () => cluster.groups,
+    send: (argument) => sendStep(argument, call),
+    hasTimedOut: () => now() >= deadline,
+    waitBeforeRetry: () => call.awaitOrCancel(sleep(RETRY_INTERVAL_MS), true),
+  });
 }
 
-/** Waits until each Raft group has reached its date in `targets`, and has no due work and no outdated cache lines. */
-async function settle(targets: GroupDates, deadline: number, call: CommandCall): Promise<GroupDates> {
-  const cluster = await call.cluster();
-  const dates = new Map<string, number>();
-  for (;;) {
-    const caches = await sendStep<number>({ step: 'drop' }, call);
-    for (const response of await sendStep<Record<string, number>>({ step: 'settle', caches }, call))
-      for (const [group, date] of Object.entries(response))
-        if (date >= (targets.get(group) ?? 0)) dates.set(group, date);
-    const groups = cluster.groups.filter((group) => !dates.has(group));
-    if (groups.length === 0 && dates.size > 0) return dates;
-    if (now() >= deadline)
-      throw new ConcordError(
-        'TIMEOUT',
-        `\`advance\` timed out waiting for the Raft groups ${formatList(groups)}: start or resume their nodes, or heal their faults`,
-        { details: { groups }, definite: true },
-      );
-    await call.awaitOrCancel(sleep(RETRY_INTERVAL_MS), true);
+/** Returns the time that the cluster has skipped in ms, or 0 if that is unknown. Sends no request to a remote cluster. */
+export async function readSkippedTime(call: CommandCall): Promise<number> {
+  try {
+    if ((await call.supervisor()) === null) return 0;
+    const cluster = await call.cluster();
+    return (await cluster.admin('advance', { step: 'total' }, { timeout_ms: call.timeout_ms })).value as number;
+  } catch (error) {
+    if (error instanceof ConcordError) return 0;
+    throw error;
   }
 }
 

@@ -9,7 +9,7 @@ import { SCHEDULE_TIME_MAX } from '../../../../protocol/schema/services/queues/s
 const PREVIEW_RUN_COUNT = 3;
 
 /** Returns the next runs of a cron expression in its time zone, or none if this machine does not know the zone. */
-export function previewCronRuns(cron: string, timezone: string, from = Date.now(), end = SCHEDULE_TIME_MAX): string[] {
+export function previewCronRuns(cron: string, timezone: string, from: number, end = SCHEDULE_TIME_MAX): string[] {
   const runs: string[] = [];
   try {
     for (let after: number | null = from; runs.length < PREVIEW_RUN_COUNT;) {
@@ -28,6 +28,7 @@ export async function previewIntervalRuns(
   queue: Queue,
   options: CallOptions,
   name: string,
+  skipped_ms: number,
   end = SCHEDULE_TIME_MAX,
 ): Promise<string[]> {
   try {
@@ -38,7 +39,7 @@ export async function previewIntervalRuns(
       if (row !== undefined) {
         const { every_ms, next_ms } = row;
         if (next_ms === null) return [];
-        const first = Date.now() + next_ms;
+        const first = Date.now() + skipped_ms + next_ms;
         const runs = Array.from({ length: PREVIEW_RUN_COUNT }, (_, i) => first + i * every_ms);
         // The estimate is late by the time that the response took, which must not hide a run exactly at the end.
         return runs.filter((run) => Math.floor(run / 1000) * 1000 <= end).map((run) => formatIsoTime(run, ''));

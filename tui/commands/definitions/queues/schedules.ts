@@ -7,6 +7,7 @@ import { PRIORITY } from '../../../../protocol/schema/services/queues/queue-mode
 import { runWithReceipt } from '../../../connection/command-call.js';
 import { formatDuration } from '../../../format/format.js';
 import { readBodyFile } from '../body-file.js';
+import { readSkippedTime } from '../cluster/advance.js';
 import { defineCommand } from '../define-command.js';
 import { omitUsualColumns } from '../screen-columns.js';
 import { checkNativeJobs, openQueue, SCHEDULER_ADVICE } from './bullmq-queues.js';
@@ -140,10 +141,11 @@ export const SCHEDULE_COMMANDS = {
       );
       // Imported lazily, so that other commands do not load the cron parser.
       const { previewCronRuns, previewIntervalRuns } = await import('./next-runs.js');
+      const skipped_ms = await readSkippedTime(call);
       const next =
         cron === undefined
-          ? await previewIntervalRuns(cluster.queue(queue), call.callOptions(call.node), schedule, end)
-          : previewCronRuns(cron, timezone ?? '', Math.max(Date.now(), (start ?? 0) - 1), end);
+          ? await previewIntervalRuns(cluster.queue(queue), call.callOptions(call.node), schedule, skipped_ms, end)
+          : previewCronRuns(cron, timezone ?? '', Math.max(Date.now() + skipped_ms, (start ?? 0) - 1), end);
       return toOutcome({ queue, schedule, next });
     },
     successText: ({ queue, schedule, next }, { flags: { cron, every = 0, end = Number.POSITIVE_INFINITY } }) =>
