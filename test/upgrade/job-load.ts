@@ -124,9 +124,14 @@ export class JobLoad {
   #checkGroups(): LoadCheck {
     const groups = [...this.#progressByGroup.values()];
     const total = groups.reduce((sum, { produced }) => sum + produced, 0);
+    const deviations = [...this.#progressByGroup].flatMap(([group, { produced, delivered }]) => {
+      const at = [...delivered, produced].findIndex((n, i) => n !== i);
+      if (at === -1) return [];
+      return `${group} had ${delivered.length} deliveries of ${produced} jobs, such as ${delivered.slice(Math.max(0, at - 2), at + 3)}`;
+    });
     return [
-      groups.every(({ produced, delivered }) => delivered.length === produced && delivered.every((n, i) => n === i)),
-      `each of ${total} jobs in ${groups.length} message groups was delivered once, in order`,
+      deviations.length === 0,
+      `each of ${total} jobs in ${groups.length} message groups was delivered once, in order ${deviations.join('; ')}`,
     ];
   }
 
