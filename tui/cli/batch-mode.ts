@@ -169,10 +169,12 @@ async function runOneBatch(batch: Batch, given: GlobalOptions): Promise<BatchVer
 /** A command that the report suggests must select the cluster that the file selects. */
 function placeOf(target: BatchTarget, batch: Batch, { clusterOptions }: CommandPlace): Partial<CommandPlace> {
   const isRemote = target.kind === 'connect';
+  // Only a step can reach a temporary cluster: `--temp` in a shell would start another one.
+  const place = { isRemote, ...(target.kind === 'temp' && ({ kind: 'prompt' } as const)) };
   if (target.kind === 'local' || batch.target.kind === 'local' || clusterOptions.includes(`--${target.kind}`))
-    return { isRemote };
+    return place;
   return {
-    isRemote,
+    ...place,
     clusterOptions: [...clusterOptions, `--${target.kind}`, ...(isRemote ? [target.addresses.join(',')] : [])],
   };
 }

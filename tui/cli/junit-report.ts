@@ -92,5 +92,5 @@ export function resetJunitReport(args: readonly string[]): void {
 }
 
 export function errorCase(message: string): JunitCase {
-  return { name: 'played', outcome: 'error', message };
+  return { name: 'runs to its end', outcome: 'error', message };
 }

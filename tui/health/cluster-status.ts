@@ -25,7 +25,12 @@ const CLIENT_STARTUP_GRACE_MS = 5000;
 const NODE_STARTUP_MS = 3000;
 const POLL_INTERVAL_MS = 100;
 /** Error codes that prove that the node is up, because the node itself sends them. */
-export const NODE_SENT_ERROR_CODES: ReadonlySet<string> = new Set(['INVALID', 'UNKNOWN_COMMAND', 'INTERNAL']);
+export const NODE_SENT_ERROR_CODES: ReadonlySet<string> = new Set([
+  'INVALID',
+  'UNKNOWN_COMMAND',
+  'NOT_TEMPORARY',
+  'INTERNAL',
+]);
 
 export interface MemberStatus extends MemberReport {
   readonly address: string;

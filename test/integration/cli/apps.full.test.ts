@@ -10,7 +10,7 @@ import { readCommandLine } from '../../../tui/supervisor/processes.js';
 import { CLI_PROGRAM } from '../../support/processes/programs.js';
 
 const CONNECT = `import { connect } from '${new URL('../../../protocol/client/index.js', import.meta.url)}';
-  const cluster = await connect({ nodes: process.env.CONCORD_NODES.split(','), timeout_ms: 30_000 });`;
+  const cluster = await connect({ nodes: process.env.CONCORD_NODES.split(','), secret: process.env.CONCORD_SECRET, timeout_ms: 30_000 });`;
 
 const FILES = {
   'worker.mjs': `${CONNECT}
@@ -146,6 +146,16 @@ describe('the apps of batches and drills', function () {
       expect(output).to.include(expected);
       expect(code).to.equal(expected.endsWith('passed') ? 0 : 1);
     });
+
+  it('lists the apps if a step names neither a node nor an app', async () => {
+    const { output } = await launch('run', { apps: { worker: { ...worker, count: 2 } }, steps: ['kill wroker-1'] });
+    expect(output).to.include('the nodes are n1').and.include('The apps are worker-1 and worker-2.');
+  });
+
+  it('suggests a step for a temporary cluster, and no command that would start another', async () => {
+    const { output } = await launch('run', { steps: ['partition --client absent'] });
+    expect(output).to.include('find its ID with `sessions`.');
+  });
 
   it('gives an app the temporary cluster and no secret, whatever the runner has inherited', async () => {
     const inherited = { CONCORD_NODES: 'inherited', CONCORD_CONNECT: 'inherited', CONCORD_SECRET: 'inherited' };

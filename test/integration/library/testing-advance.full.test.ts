@@ -238,8 +238,10 @@ describe('skipping time', function () {
       const cli = [CLI, '--config', config];
       await runNode([...cli, 'up', '--faults']);
       try {
-        const failure = await runNode([...cli, 'advance', '1d', '--json']).catch((error) => error);
-        expect(JSON.parse(failure.stdout).error).to.include({ code: 'NOT_TEMPORARY', definite: true });
+        for (const selected of [cli, [CLI, '--connect', address as string]]) {
+          const failure = await runNode([...selected, 'advance', '1d', '--json']).catch((error) => error);
+          expect(JSON.parse(failure.stdout).error).to.include({ code: 'NOT_TEMPORARY', definite: true });
+        }
       } finally {
         await runNode([...cli, 'down']);
       }

@@ -68,6 +68,8 @@ export function nodePaneScrollRange(state: ScreenState, layout: ScreenLayout): S
 /** Returns the other forms of `tail`, each with and without its description. */
 function commandHints(state: ScreenState): ScreenRow[][] {
   const { node, content } = state.logs;
+  // An app has no Raft groups or log files.
+  if (node !== null && selectAppLines(state).length > 0) return [];
   const isReplay = state.past !== null && state.past.liveState === undefined;
   const hasLogFiles = !isReplay && sortedNodes(state).some(({ process }) => process !== null);
   const hint = (flag: string, description: string): ScreenRow[] => {

@@ -88,6 +88,10 @@ export class BatchApps {
         const replies: StepReply[] = [];
         for (const each of commands) {
           const reply = await this.#executeOnceConnected(execute, each, context, signal);
+          if (reply.error?.code === 'UNKNOWN_NODE') {
+            const hint = `The apps are ${formatList(apps.map(({ name }) => name))}.`;
+            return { ...reply, error: { ...reply.error, hint } };
+          }
           if (!reply.ok || reply.unwell || reply.contradiction !== undefined) return reply;
           replies.push(reply);
         }

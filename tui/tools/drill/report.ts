@@ -60,8 +60,6 @@ interface DrillCheck {
   readonly name: string;
   readonly passed: boolean;
   readonly detail: string;
-  /** If true, the JUnit report includes the detail even if the check has passed. */
-  readonly isEvidence?: true;
 }
 
 export function hasPassed(result: DrillResult): boolean {
@@ -125,10 +123,8 @@ export function formatDrillJson(result: DrillResult): string {
 /** Returns a test case for each check of the drill. That of an app includes its output. */
 export function toJunitSuite(result: DrillResult): JunitSuite {
   const cases = listChecks({ ...result, apps: [] }).map(
-    ({ name, passed, detail, isEvidence }): JunitCase =>
-      passed
-        ? { name, outcome: 'passed', text: isEvidence ? detail : '' }
-        : { name, outcome: 'failure', message: detail },
+    ({ name, passed, detail }): JunitCase =>
+      passed ? { name, outcome: 'passed', text: detail } : { name, outcome: 'failure', message: detail },
   );
   return { name: result.drill, ms: result.ms, cases: [...cases, ...result.apps.map(toAppCase)] };
 }
@@ -152,7 +148,6 @@ function listChecks(result: DrillResult): DrillCheck[] {
         name: `fault ${i + 1}`,
         passed: verified,
         detail: escapeHidden(`${command}: ${evidence}`),
-        isEvidence: true,
       }),
     ),
     {
@@ -188,5 +183,5 @@ function listCleanupChecks({ undone, not_undone }: CleanupResult): DrillCheck[] 
   if (undone.length + not_undone.length === 0) return [];
   const passed = not_undone.length === 0;
   const detail = escapeHidden((passed ? undone : not_undone.map(describeLeftover)).join('; '));
-  return [{ name: 'cleanup', passed, detail, isEvidence: true }];
+  return [{ name: 'cleanup', passed, detail }];
 }

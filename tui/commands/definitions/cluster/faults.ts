@@ -326,10 +326,9 @@ async function partitionClient(client: string, call: CommandCall): Promise<Comma
   };
   if (running.length === 0) throw new ConcordError('UNREACHABLE');
   if (!(await Promise.all(running.map(isKnownTo))).includes(true))
-    throw new AdviceError(
-      'NO_SUCH_CLIENT',
-      advice`nothing was cut off, because no client with the ID ${name} is connected: wait until it has connected, or find its ID with ${suggest('sessions')}`,
-    );
+    throw new AdviceError('NO_SUCH_CLIENT', `nothing was cut off, because no client with the ID ${name} is connected`, {
+      hint: advice`Wait until the client has connected, or find its ID with ${suggest('sessions')}.`,
+    });
   const requests = running.map(({ id }) => ({ node: id, argument: { client } }));
   return { result: await sendFaultRequests('partition', requests, status, call) };
 }
