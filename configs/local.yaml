@@ -1,5 +1,6 @@
-# The local cluster, which `concord up` starts. This file lists every option with its default. Unknown options
-# are errors. A size or a duration can have a unit, as in 512Mi or 2s. A plain number is bytes or milliseconds.
+# The local cluster, which `concord up` starts. Besides the options below, this file accepts every numeric node setting
+# of node/docs/settings.md. Unknown options are errors. A size or a duration can have a unit, as in 512Mi or 2s. A plain
+# number is bytes or milliseconds. A change applies after `concord down`.
 
 # Version of the file format. Required, so that later releases can read old files correctly.
 version: 1
@@ -41,13 +42,21 @@ http_offset: 10000
 # but takes longer to start.
 stop_grace_ms: 5000
 
+# Election timeout: how long followers wait for a silent leader. Range: 50ms to 1m. Default: 1s. With a long timeout, you
+# can follow an election on the screen, and start it yourself with the command `timeout`.
+#election_ms: 1s
+
+# Interval between Raft heartbeats; at most a third of election_ms. Range: 5ms to 10s. Default: 100ms.
+#heartbeat_ms: 100ms
+
 # Memory per node for messages and for state that is not yet on disk, in bytes. Range: 1048576 to 68719476736. Default:
 # 268435456 (256 MiB), or less if the nodes would not fit the memory limit of their container. Message bodies that do
 # not fit are read from disk on demand. See node/docs/sizing.md for the total memory of a node.
 #memory_budget: 268435456
 
-# Disk space per node for the Raft log, in bytes. Range: 67108864 to 1099511627776. Default: 536870912 (512 MiB). A node
-# that has missed less than half of this amount catches up from the log; otherwise it receives a full snapshot.
+# Disk space per node for the Raft log, in bytes. Range: four times segment_bytes (by default 67108864) to 1099511627776.
+# Default: 536870912 (512 MiB). A node that has missed less than half of this amount catches up from the log; otherwise
+# it receives a full snapshot.
 log_budget: 536870912
 
 # Delay before a write with `memory` durability is flushed to the Raft log, in ms. Range: 10 to 60000. Default: 1000;

@@ -49,8 +49,12 @@ export function fitConnections(memory: number): number {
 }
 
 /** Fits the settings of a local cluster's nodes, which share `limit` with each other and with the CLI. */
-export function fitLocalMemorySettings(explicit: ExplicitMemorySettings, limit: number, nodes: number): MemorySettings {
-  return fitMemorySettings(explicit, limit / (nodes + 1));
+export function fitLocalMemorySettings(
+  explicit: Partial<ExplicitMemorySettings>,
+  limit: number,
+  nodes: number,
+): MemorySettings {
+  return fitMemorySettings({ ...NONE_EXPLICIT, ...explicit }, limit / (nodes + 1));
 }
 
 /** Returns a warning with the values to use if the node cannot fit `limit` bytes, otherwise null. */

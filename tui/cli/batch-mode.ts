@@ -32,7 +32,7 @@ import {
 } from '../tools/batch/report-text.js';
 import { runBatchWithApps } from '../tools/batch/run-batch.js';
 import { type BatchTotals, createSyntheticReply } from '../tools/batch/step-result.js';
-import { BatchSessions, chooseTarget, describeTarget } from '../tools/batch/target.js';
+import { BatchSessions, chooseTarget, describeTarget, describeUnusedSettings } from '../tools/batch/target.js';
 import { errorCase, JunitReport } from './junit-report.js';
 
 const NON_TTY_COLUMNS = 100;
@@ -109,6 +109,8 @@ async function runOneBatch(batch: Batch, given: GlobalOptions): Promise<BatchVer
   const sessions = createSessions(batch, target, { ...options, place });
   const { interrupt, forceStop, stopListening } = listenForInterrupts();
   if (!options.json) await out.writeLine(formatBatchHeader(batch, describeTarget(target)));
+  const unusedSettings = describeUnusedSettings(batch, target);
+  if (unusedSettings !== null) await stderr.writeLine(unusedSettings);
   let code: number = EXIT.ok;
   const execute: StepExecutor = async (command, context, signal) => {
     const { reply, finish } = await executeWithDeferredAck(command, context, signal);

@@ -14,7 +14,7 @@ import { encodeRecording } from '../screen/recording/recording-file.js';
 import type { Batch } from '../tools/batch/batch.js';
 import { formatBatchHeader, formatCountOf, formatStep, type ReportStyle } from '../tools/batch/report-text.js';
 import type { StepResult } from '../tools/batch/step-result.js';
-import { type BatchSessions, chooseTarget, describeTarget } from '../tools/batch/target.js';
+import { type BatchSessions, chooseTarget, describeTarget, describeUnusedSettings } from '../tools/batch/target.js';
 import { readDrill } from '../tools/drill/included-drills.js';
 import type { DrillOptions } from '../tools/drill/options.js';
 import { DrillRecorder } from '../tools/drill/recorder.js';
@@ -110,6 +110,8 @@ async function runOneDrill(
   const style = detectReportStyle(process.stdout, options.ascii);
   const sessions = createSessions(batch, target, options);
   if (!options.json) await out.writeLine(formatBatchHeader(batch, describeTarget(target)));
+  const unusedSettings = describeUnusedSettings(batch, target);
+  if (unusedSettings !== null) await standardError().writeLine(unusedSettings);
   try {
     await openSessions(sessions, target, interrupt);
     if (interrupt.aborted) return null;

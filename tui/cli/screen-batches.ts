@@ -14,7 +14,12 @@ import { readBatch } from '../tools/batch/read.js';
 import { formatBatchSummary, formatStep, formatStepNotes, type ReportStyle } from '../tools/batch/report-text.js';
 import { runBatchWithApps } from '../tools/batch/run-batch.js';
 import type { StepResult } from '../tools/batch/step-result.js';
-import { type BatchSessions, DEFAULT_TEMP_TARGET, describeTarget } from '../tools/batch/target.js';
+import {
+  type BatchSessions,
+  DEFAULT_TEMP_TARGET,
+  describeTarget,
+  describeUnusedSettings,
+} from '../tools/batch/target.js';
 import { parseTypedValue } from '../tools/batch/template.js';
 import { readDrill } from '../tools/drill/included-drills.js';
 import { RESOURCE_NAME } from '../tools/drill/load.js';
@@ -126,6 +131,8 @@ export async function openSessions(
   console: BatchConsole,
 ): Promise<void> {
   console.print(`${batch.name} on ${clusterName}`, 'plain');
+  const unusedSettings = describeUnusedSettings(batch, target);
+  if (unusedSettings !== null) console.print(unusedSettings, 'warn');
   console.onProgress(target.kind === 'temp' ? 'starting the cluster' : 'connecting');
   sessions.apps.watchOutput(console.showAppOutput);
   await sessions.open(target, console.signal);

@@ -3,6 +3,7 @@
 import { connect } from '../../protocol/client/index.js';
 import { createKeepaliveHandle } from '../../protocol/client/keepalive/thread.js';
 import type { Cluster, ConnectOptions } from '../../protocol/client/types.js';
+import type { NumericSettings } from '../../protocol/config/numeric-settings.js';
 import { realEnv } from '../../protocol/platform/real-env.js';
 import { findClusterVariable } from '../config/global-options.js';
 import { createLoginEnv, type LoginSource } from '../config/login.js';
@@ -66,8 +67,8 @@ export interface ClusterHandleOptions {
   readonly nodes?: number;
   /** Number of shards of a temporary cluster. Default: that of the node setting `shards`. */
   readonly shards?: number | undefined;
-  /** Replication factor of a temporary cluster. Default: that of the node setting `replicas`. */
-  readonly replicas?: number | undefined;
+  /** Settings of a temporary cluster's nodes. */
+  readonly settings?: NumericSettings | undefined;
   readonly place?: CommandPlace | undefined;
   readonly follow: boolean;
   readonly readonly: boolean;
@@ -141,11 +142,10 @@ export class ClusterHandle {
       startLocal = false,
       nodes,
       shards,
-      replicas,
+      settings,
       faults = temp ? 'on' : 'off',
     } = this.#options;
     if (connect.length > 0) return null;
-    const settings = replicas === undefined ? {} : { replicas };
     const options = {
       config,
       data: dataDirectory,

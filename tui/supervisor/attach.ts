@@ -5,7 +5,7 @@ import type { Socket } from 'node:net';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import type { NumericSettingName } from '../../protocol/config/numeric-settings.js';
+import type { NumericSettings } from '../../protocol/config/numeric-settings.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { createDirectory } from '../../protocol/platform/durable-directory.js';
 import { describeSystemError } from '../../protocol/platform/system-error.js';
@@ -42,7 +42,7 @@ export interface AttachOptions {
   /** Number of shards of a temporary cluster. Default: that of the node setting `shards`. */
   readonly shards?: number | undefined;
   /** Settings of a temporary cluster's nodes. They take precedence over those of the configuration file. */
-  readonly settings?: Partial<Record<NumericSettingName, number>>;
+  readonly settings?: NumericSettings | undefined;
   /** If true, the nodes keep running after the last CLI process detaches, until `stopLocalCluster`. */
   readonly stay?: boolean;
   readonly data?: string | null;

@@ -3,15 +3,22 @@ import { existsSync, readFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import * as yaml from 'yaml';
 import * as z from 'zod';
-import { type BaseUnit, describeUnits, parseQuantity } from '../../protocol/config/quantity.js';
+import type { NumericSettings } from '../../protocol/config/numeric-settings.js';
 import { findStrayPathText } from '../../protocol/config/setting-text.js';
 import { type FileMistake, findVersionMismatch, YamlFile } from '../../protocol/config/yaml-file.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { describeSystemError } from '../../protocol/platform/system-error.js';
-import { REPLICAS_MAX, ZONE_PATTERN, ZONE_RULE } from '../../protocol/schema/primitives/replication.js';
+import { ZONE_PATTERN, ZONE_RULE } from '../../protocol/schema/primitives/replication.js';
 import { didYouMean } from '../../protocol/util/closest-name.js';
 import { decodeText, TextDecodingError } from '../../protocol/util/text-decoding.js';
 import { NAME_PATTERN, NAME_RULE_TEXT } from '../syntax/names.js';
+import {
+  checkSettingConflicts,
+  integerSchema,
+  pickSettings,
+  quantitySchema,
+  SETTING_FIELDS,
+} from '../syntax/settings-schema.js';
 import { textSchema } from '../syntax/text-schema.js';
 import { LOCAL_NODES_MAX, type NodeAddress } from './types.js';
 
@@ -28,41 +35,20 @@ export interface LocalClusterConfig {
   readonly stop_grace_ms: number;
   /** Each node serves HTTP on its own port plus this offset; null disables HTTP. */
   readonly http_offset: number | null;
-  readonly settings: LocalNodeSettings;
+  /** Settings that are passed to every node. */
+  readonly settings: NumericSettings;
   /** The zone of each node that has one, by node name. It can include nodes that `add` starts later. */
   readonly zones?: Readonly<Record<string, string>>;
 }
 
-/** Settings that are passed to every node. Null selects the node's default. */
-export interface LocalNodeSettings {
-  /** Memory for messages and for changes that are not yet in the state store, in bytes. */
-  readonly memory_budget: number | null;
-  /** Disk space for the write-ahead log, in bytes. */
-  readonly log_budget: number | null;
-  /** Delay before a cache write is flushed to the Raft log. */
-  readonly cache_flush_ms: number | null;
-  /** Maximum number of keys in a node's cache. `cache_bytes` limits their total size. */
-  readonly cache_lines: number | null;
-  readonly cache_bytes: number | null;
-  /** Maximum total size of the evictable keys on a node. */
-  readonly evictable_bytes: number | null;
-  /** The replication factor with which a new cluster starts. Default: 3. */
-  readonly replicas?: number | undefined;
-  /** Number of shards of a temporary cluster. Default: that of the node setting `shards`. */
-  readonly shards?: number | undefined;
-}
-
 const NAME_ERROR = `expected a name: ${NAME_RULE_TEXT}`;
-const REPLICAS_ERROR = `expected a replication factor from 1 to ${REPLICAS_MAX}`;
 const ZONE_ERROR = `expected a zone: ${ZONE_RULE}`;
 const ADDRESS_ERROR = 'expected a loopback address with a port, such as 127.0.0.1:7101 or "[::1]:7101"';
 
 const nameSchema = textSchema(NAME_ERROR).regex(NAME_PATTERN, { error: NAME_ERROR });
 const addressSchema = z.string({ error: ADDRESS_ERROR }).refine(isLoopback, { error: ADDRESS_ERROR });
 
-const nullByDefault = (setting: z.ZodType<number>) => setting.nullable().default(null);
-
-const configSchema = z.strictObject({
+const optionsSchema = z.strictObject({
   version: z.literal(CONFIG_FORMAT_VERSION),
   cluster: nameSchema,
   data: textSchema('expected the path of a directory').min(1, { error: 'expected the path of a directory' }),
@@ -80,30 +66,15 @@ const configSchema = z.strictObject({
       }
     }),
   stop_grace_ms: quantitySchema('ms', 100, 20_000).default(5000),
-  http_offset: nullByDefault(integerSchema(1, 65_534, 'expected a port offset from 1 to 65534')),
-  memory_budget: nullByDefault(quantitySchema('bytes', 1 << 20, 2 ** 36)),
-  log_budget: nullByDefault(quantitySchema('bytes', 64 << 20, 2 ** 40)),
-  cache_flush_ms: nullByDefault(quantitySchema('ms', 10, 60_000)),
-  cache_lines: nullByDefault(integerSchema(1, 10_000_000, 'expected a number of keys from 1 to 10000000')),
-  cache_bytes: nullByDefault(quantitySchema('bytes', 1 << 20, 2 ** 36)),
-  evictable_bytes: nullByDefault(quantitySchema('bytes', 1 << 20, 2 ** 40)),
-  replicas: integerSchema(1, REPLICAS_MAX, REPLICAS_ERROR).optional(),
+  http_offset: integerSchema(1, 65_534, 'expected a port offset from 1 to 65534').nullable().default(null),
+  ...SETTING_FIELDS,
   zones: z
     .record(nameSchema, textSchema(ZONE_ERROR).regex(ZONE_PATTERN, { error: ZONE_ERROR }), {
       error: 'expected a line "name: zone" for each node that has a zone',
     })
     .optional(),
 });
-
-function integerSchema(min: number, max: number, error: string) {
-  return z.int({ error }).min(min, { error }).max(max, { error });
-}
-
-function quantitySchema(unit: BaseUnit, min: number, max: number) {
-  const error = `expected ${unit === 'ms' ? 'milliseconds' : 'bytes'}, ${min} to ${max}, or ${describeUnits(unit, min, max)}`;
-  const parse = (value: unknown) => (typeof value === 'string' ? (parseQuantity(value, unit) ?? value) : value);
-  return z.preprocess(parse, integerSchema(min, max, error));
-}
+const configSchema = optionsSchema.superRefine(checkSettingConflicts);
 
 /** @throws ConcordError BAD_CONFIG with the file, line, column and field in its details */
 export function readConfig(file: string): LocalClusterConfig {
@@ -136,14 +107,14 @@ export function parseConfig(text: string, file: string): LocalClusterConfig {
     if (mistake === undefined) throw new Error('configuration validation failed without reporting a cause');
     throw configError(file, mistake, mistake.field, mistake.message);
   }
-  const { version: _, cluster, data, nodes, stop_grace_ms, http_offset, zones, ...settings } = options;
+  const { cluster, data, nodes, stop_grace_ms, http_offset, zones } = options;
   return {
     cluster,
     data: resolve(dirname(file), data),
     nodes: Object.entries(nodes).map(([id, nodeAddress]) => ({ id, address: nodeAddress })),
     stop_grace_ms,
     http_offset,
-    settings,
+    settings: pickSettings(options),
     ...(zones && { zones }),
   };
 }
@@ -187,7 +158,7 @@ function validateConfig(
     const { code, path } = issue;
     if (code === 'unrecognized_keys')
       return issue.keys.map((key) =>
-        errorAt([key], `unknown option${didYouMean(key, Object.keys(configSchema.shape))}`),
+        errorAt([key], `unknown option${didYouMean(key, Object.keys(optionsSchema.shape))}`),
       );
     if (path.length === 0) return [errorAt([], 'expected options such as "version: 1"')];
     const [name] = path.map(String);

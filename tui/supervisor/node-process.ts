@@ -3,10 +3,10 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, rmSync, writeFileSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import { join } from 'node:path';
-import { ENV_VAR_PREFIX } from '../../protocol/config/settings.js';
+import type { NumericSettings } from '../../protocol/config/numeric-settings.js';
+import { ENV_VAR_PREFIX, toFlagName } from '../../protocol/config/settings.js';
 import { ConcordError, type ErrorCode, isErrorCode } from '../../protocol/errors.js';
 import { createDirectory } from '../../protocol/platform/durable-directory.js';
-import type { LocalNodeSettings } from './config.js';
 import { readJsonLines } from './ipc.js';
 import { openLog, readLastError } from './log-file.js';
 import { type LocalNodeRegistry, SUPERVISOR_FILES } from './node-registry.js';
@@ -34,7 +34,7 @@ export interface NodeProcessOptions {
   readonly joinArgs: readonly [flag: '--peers' | '--join', members: string];
   readonly script: string;
   readonly faults: FaultMode;
-  readonly settings: LocalNodeSettings;
+  readonly settings: NumericSettings;
   readonly zone?: string;
   /** The file in which the nodes of a temporary cluster share its skipped time. */
   readonly skippedTimeFile?: string | undefined;
@@ -213,12 +213,16 @@ export class NodeProcess {
     args.push(...toSettingFlags(settings), ...FAULT_FLAGS[faults]);
     // Detached, so that Ctrl-C in a terminal does not reach the node. The node reports readiness on file descriptor 3,
     // and detects the supervisor's death when that pipe closes.
-    const child = spawn(process.execPath, [...heapFlags(settings.memory_budget), script, ...args, '--keeper-fd', '3'], {
-      detached: true,
-      cwd: dataDirectory,
-      env: nodeEnvironment(),
-      stdio: ['ignore', log, log, 'pipe'],
-    });
+    const child = spawn(
+      process.execPath,
+      [...heapFlags(settings.memory_budget ?? null), script, ...args, '--keeper-fd', '3'],
+      {
+        detached: true,
+        cwd: dataDirectory,
+        env: nodeEnvironment(),
+        stdio: ['ignore', log, log, 'pipe'],
+      },
+    );
     closeSync(log);
     run.child = child;
     child.on('error', (error) => {
@@ -309,9 +313,8 @@ export class NodeProcess {
   }
 }
 
-function toSettingFlags(settings: LocalNodeSettings): string[] {
-  const defined = Object.entries(settings).filter(([, value]) => value !== null && value !== undefined);
-  return defined.flatMap(([name, value]) => [`--${name.replaceAll('_', '-')}`, `${value}`]);
+function toSettingFlags(settings: NumericSettings): string[] {
+  return Object.entries(settings).flatMap(([name, value]) => [toFlagName(name), `${value}`]);
 }
 
 function describeExit(code: number | null, signal: NodeJS.Signals | null, detail: string): string {

@@ -6,9 +6,9 @@ import { closeSync, writeSync } from 'node:fs';
 import { basename } from 'node:path';
 import { parseArgs } from 'node:util';
 import { fitLocalMemorySettings } from '../../protocol/config/memory-settings.js';
+import type { NumericSettings } from '../../protocol/config/numeric-settings.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { readMemoryLimit } from '../../protocol/platform/memory-limit.js';
-import type { LocalNodeSettings } from './config.js';
 import { serializeError } from './ipc.js';
 import { findFreeAddresses } from './ports.js';
 import { chooseSocketPath } from './socket-path.js';
@@ -22,14 +22,7 @@ const TEMP_CLUSTER_DEFAULTS = {
   stop_grace_ms: 5000,
   /** No HTTP: the nodes' ports are random, so the ports at an offset from them may be in use. */
   http_offset: null,
-  settings: {
-    memory_budget: null,
-    log_budget: null,
-    cache_flush_ms: 5000,
-    cache_lines: null,
-    cache_bytes: null,
-    evictable_bytes: null,
-  },
+  settings: { cache_flush_ms: 5000 },
 } as const;
 
 const { values } = parseArgs({
@@ -57,7 +50,7 @@ try {
     process.exit(0);
   }
   const options = await loadOptions(directory, socket);
-  const settings = { ...options.settings, ...(JSON.parse(values.settings) as Partial<LocalNodeSettings>) };
+  const settings = { ...options.settings, ...(JSON.parse(values.settings) as NumericSettings) };
   // Left to its defaults, each node would take the whole limit for itself.
   const limit = readMemoryLimit();
   const memory = Number.isFinite(limit) ? fitLocalMemorySettings(settings, limit, options.nodes.length) : {};

@@ -10,6 +10,7 @@ import {
   fitMemorySettings,
   MEMORY_SETTING_NAMES,
 } from '../../../protocol/config/memory-settings.js';
+import { findNumericConflicts } from '../../../protocol/config/numeric-settings.js';
 import { baseUnitOfSetting, formatQuantity } from '../../../protocol/config/quantity.js';
 import { findStrayPathText, findStrayText, quoteForPasting, unquote } from '../../../protocol/config/setting-text.js';
 import {
@@ -40,9 +41,6 @@ import { ConfigErrors, toConfigError } from './config-errors.js';
 import { TransientConfigError } from './exit-codes.js';
 import { resolvePath } from './setting-paths.js';
 import { type ParsedSetting, parseSetting, validateSetting } from './setting-values.js';
-
-/** Minimum number of segments that must fit in `log_budget`, because log space is freed in whole segments. */
-const LOG_SEGMENTS_MIN = 4;
 
 const CONFIG_FILE_VERSION = 1;
 /** Stands for an address that DHCP has yet to assign. */
@@ -356,7 +354,7 @@ function configError(path: string | undefined, message: string): ConcordError {
 type ConflictReporter = (settings: readonly SettingName[], message: string) => void;
 
 function checkConflicts(config: NodeConfig, report: ConflictReporter): void {
-  const { heartbeat_ms, election_ms, segment_bytes, log_budget, cert, key, ca, insecure } = config;
+  const { cert, key, ca, insecure } = config;
   const files = [cert, key, ca].filter((path) => path !== '');
   const problem = validatePeers(config);
   if (config.from !== '' && config.join.length > 0)
@@ -366,10 +364,7 @@ function checkConflicts(config: NodeConfig, report: ConflictReporter): void {
     );
   else if (problem !== null) report(['peers', 'join'], `peers: ${problem}`);
   if (config.http === config.listen) report(['http', 'listen'], 'http: must use a different port than listen');
-  if (heartbeat_ms * 3 > election_ms)
-    report(['heartbeat_ms', 'election_ms'], 'heartbeat_ms must be at most a third of election_ms');
-  if (segment_bytes * LOG_SEGMENTS_MIN > log_budget)
-    report(['log_budget', 'segment_bytes'], `log_budget must be at least ${LOG_SEGMENTS_MIN} times segment_bytes`);
+  for (const [names, message] of findNumericConflicts(config)) report(names, message);
   if (files.length === 1 || files.length === 2)
     report(['cert', 'key', 'ca'], 'cert, key and ca must be set together: set all three, or none');
   if (cert !== '' && insecure)

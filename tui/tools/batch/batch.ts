@@ -1,5 +1,7 @@
 /** Types of a compiled batch, in which names are resolved, quantities are numbers and commands are validated. */
+
 import type { Durability } from '../../../protocol/client/types.js';
+import type { NumericSettings } from '../../../protocol/config/numeric-settings.js';
 import type { FaultMode } from '../../supervisor/types.js';
 import type { Expectation } from './expectation.js';
 import type { SourceLocation } from './source.js';
@@ -34,7 +36,7 @@ export type BatchTarget =
   | {
       readonly kind: 'temp';
       readonly nodes: number;
-      readonly replicas?: number | undefined;
+      readonly settings?: NumericSettings;
       readonly faults?: FaultMode;
     }
   | { readonly kind: 'connect'; readonly addresses: readonly string[] }

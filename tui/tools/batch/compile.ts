@@ -1,9 +1,11 @@
 /** Compiles a parsed batch file: resolves names, reads quantities, validates commands and records every error. */
+
 import { dirname, resolve } from 'node:path';
 import { LIMITS } from '../../../protocol/limits.js';
 import { isAddress } from '../../../protocol/platform/address.js';
 import { didYouMean, findClosestName } from '../../../protocol/util/closest-name.js';
 import { splitList } from '../../../protocol/util/comma-list.js';
+import { pickSettings } from '../../syntax/settings-schema.js';
 import {
   type BarrierStep,
   type Batch,
@@ -106,7 +108,9 @@ function compileTarget(raw: RawBatch, { source, errors, hasDroppedParts }: Compi
     errors.add(source.locateKey(['faults']), '`faults` applies only to a temporary cluster: add `temp: true`');
   if (connect === undefined) {
     if (temp === undefined || temp === false) return { kind: 'local' };
-    return { kind: 'temp', ...(temp === true ? { nodes: 3 } : temp), ...(faults === undefined ? {} : { faults }) };
+    const { nodes, ...fields } = temp === true ? { nodes: 3 } : temp;
+    const settings = pickSettings(fields);
+    return { kind: 'temp', nodes, ...(Object.keys(settings).length > 0 && { settings }), ...(faults && { faults }) };
   }
   if (temp !== undefined) errors.add(source.locateKey(['temp']), 'a batch can set `temp` or `connect`, but not both');
   const addresses = typeof connect === 'string' ? splitList(connect) : connect;

@@ -3,6 +3,7 @@ import { closeSync, openSync, readSync } from 'node:fs';
 import { basename, extname } from 'node:path';
 import * as yaml from 'yaml';
 import type * as z from 'zod';
+import { NUMERIC_SETTINGS } from '../../../protocol/config/numeric-settings.js';
 import { type FileMistake, findVersionMismatch, YamlFile } from '../../../protocol/config/yaml-file.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import { describeSystemError } from '../../../protocol/platform/system-error.js';
@@ -139,6 +140,11 @@ function hintForUnknownKey(key: string, path: readonly PropertyKey[]): string {
     const advice = key.length < 3 ? '' : didYouMean(key, CONDITION_KEYS);
     return advice || '; to expect an object, write equals: { ... }';
   }
+  if (path.length === 2 && path[0] === 'temp' && !Object.hasOwn(batchSchema.shape, key))
+    return (
+      didYouMean(key, ['nodes', ...NUMERIC_SETTINGS.keys()]) || ': `temp` accepts `nodes` and the numeric node settings'
+    );
+  if (NUMERIC_SETTINGS.has(key)) return ': a node setting belongs in `temp`';
   if (key === 'timeout') return ': add --timeout 5s to the command instead';
   if (KNOWN_KEYS.includes(key)) return ': it is valid only in another part of the file';
   return didYouMean(key, KNOWN_KEYS);

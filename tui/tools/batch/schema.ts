@@ -1,8 +1,8 @@
 /** The zod schema of a batch file. Rules that span several fields are checked by `compileBatch`. */
 import * as z from 'zod';
 import { CODES, isErrorCode } from '../../../protocol/errors.js';
-import { REPLICAS_MAX } from '../../../protocol/schema/primitives/replication.js';
 import { didYouMean, findClosestName } from '../../../protocol/util/closest-name.js';
+import { checkSettingConflicts, SETTING_FIELDS } from '../../syntax/settings-schema.js';
 import { textSchema } from '../../syntax/text-schema.js';
 import { type Expectation, isRegexLiteral, parsePattern } from './expectation.js';
 import { BATCH_LIMITS } from './limits.js';
@@ -201,12 +201,13 @@ const stepListSchema = z
   .array(stepSchema, { error: 'expected a list of steps' })
   .min(1, { error: 'expected at least one step' });
 
-const REPLICAS_ERROR = `expected a replication factor from 1 to ${REPLICAS_MAX}`;
-const replicasSchema = z.int({ error: REPLICAS_ERROR }).min(1).max(REPLICAS_MAX);
 const nodeCountSchema = z
   .int({ error: TEMP_CLUSTER_ERROR })
   .min(1, { error: TEMP_CLUSTER_ERROR })
   .max(NODES_MAX, { error: TEMP_CLUSTER_ERROR });
+const tempClusterSchema = z
+  .strictObject({ nodes: nodeCountSchema.default(3), ...SETTING_FIELDS }, { error: TEMP_CLUSTER_ERROR })
+  .superRefine(checkSettingConflicts);
 const clientSchema = z.strictObject({
   name: clientNameSchema,
   count: countSchema.optional(),
@@ -239,10 +240,12 @@ export const batchSchema = z.strictObject({
   connect: z
     .union([nonEmptyString(ADDRESS_ERROR), z.array(nonEmptyString(ADDRESS_ERROR)).min(1)], { error: ADDRESS_ERROR })
     .optional(),
+  // A union would replace the error of a setting with its own.
   temp: z
-    .union([z.boolean(), z.strictObject({ nodes: nodeCountSchema.default(3), replicas: replicasSchema.optional() })], {
-      error: TEMP_CLUSTER_ERROR,
-    })
+    .unknown()
+    .transform((input, context) =>
+      typeof input === 'boolean' ? input : parseNested(tempClusterSchema, input, context),
+    )
     .optional(),
   faults: z.literal('hold-writes', { error: FAULTS_ERROR }).optional(),
   drill: z

@@ -10,7 +10,7 @@ import type { CommandContext } from '../../connection/command-call.js';
 import { OwnLocks } from '../../connection/own-locks.js';
 import { TargetSelection } from '../../connection/selection.js';
 import type { Supervisor } from '../../supervisor/types.js';
-import { compareNames } from '../../syntax/names.js';
+import { compareNames, formatList } from '../../syntax/names.js';
 import { BatchApps } from './apps.js';
 import type { Batch, BatchTarget } from './batch.js';
 import { createKillableEnv } from './killable-env.js';
@@ -30,12 +30,19 @@ export function chooseTarget(target: BatchTarget, { temp, connect, config, data 
 export function describeTarget(target: BatchTarget): string {
   switch (target.kind) {
     case 'temp':
-      return `a temporary cluster of ${target.nodes === 1 ? 'one node' : `${target.nodes} nodes`}${target.replicas === undefined ? '' : ` with replication factor ${target.replicas}`}`;
+      return `a temporary cluster of ${target.nodes === 1 ? 'one node' : `${target.nodes} nodes`}${target.settings?.replicas === undefined ? '' : ` with replication factor ${target.settings.replicas}`}`;
     case 'connect':
       return target.addresses.join(',');
     case 'local':
       return 'the local cluster';
   }
+}
+
+/** Returns a warning if the batch's `temp` has node settings, but the batch runs on another cluster. Otherwise null. */
+export function describeUnusedSettings({ file, target: declared }: Batch, target: BatchTarget): string | null {
+  if (declared.kind !== 'temp' || declared.settings === undefined || target.kind === 'temp') return null;
+  const names = formatList(Object.keys(declared.settings));
+  return `${file} sets ${names} only for a temporary cluster; the nodes of this cluster keep their own settings`;
 }
 
 interface BatchSession {
@@ -75,7 +82,7 @@ export class BatchSessions {
         temp: target.kind === 'temp',
         startLocal: options.startLocal,
         place: options.place,
-        ...(target.kind === 'temp' ? { nodes: target.nodes, replicas: target.replicas } : {}),
+        ...(target.kind === 'temp' ? { nodes: target.nodes, settings: target.settings } : {}),
         ...(faults === undefined ? {} : { faults }),
         ...{ cluster, clientId, login, config, dataDirectory, follow, readonly, timeout_ms: timeout },
       });

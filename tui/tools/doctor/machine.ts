@@ -103,7 +103,7 @@ export async function inspectLocalClusterMachine(
     settings: {
       ...fitLocalMemorySettings(settings, readMemoryLimit(), nodes.length),
       log_budget: settings.log_budget ?? SETTINGS.log_budget.default,
-      connections: LIMITS.connections_max,
+      connections: settings.connections ?? LIMITS.connections_max,
     },
     certificateExpiry: null,
   };

@@ -150,7 +150,7 @@ function findSizeObstacle(
   const ids = listNodeIds(cluster);
   if (target.kind === 'temp' && ids.length < target.nodes && TAKES_NODE_OUT.includes(command.word))
     return `the drill is written for ${target.nodes} nodes, but the cluster has ${pluralize(ids.length, 'node')}; run the drill on its temporary cluster`;
-  const needed = target.kind === 'temp' ? Math.min(target.replicas ?? 0, target.nodes) : 0;
+  const needed = target.kind === 'temp' ? Math.min(target.settings?.replicas ?? 0, target.nodes) : 0;
   const replicas = cluster.status.members.find(({ state }) => state?.replicas)?.state?.replicas ?? needed;
   if (replicas < needed && TAKES_NODE_OUT.includes(command.word))
     return `the drill is written for ${needed} replicas, but the cluster has ${replicas}; run the drill on its temporary cluster`;

@@ -3,6 +3,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
+import { ALL_SETTINGS } from '../../../../protocol/config/settings.js';
 import { ConcordError } from '../../../../protocol/errors.js';
 import { parseConfig, readConfig } from '../../../../tui/supervisor/config.js';
 import { resolveConfigFile, resolveDataDirectory } from '../../../../tui/supervisor/locate.js';
@@ -56,17 +57,17 @@ describe('local cluster configuration', () => {
   });
 
   it('reads node settings, and leaves omitted settings to the defaults of the node', () => {
-    const unsetSettings = {
-      memory_budget: null,
-      log_budget: null,
-      cache_flush_ms: null,
-      cache_lines: null,
-      cache_bytes: null,
-      evictable_bytes: null,
-    };
-    expect(parseConfig(VALID_CONFIG, '/c.yaml').settings).to.deep.equal(unsetSettings);
-    const parsed = parseConfig(`${VALID_CONFIG}memory_budget: 1048576\ncache_flush_ms: 5000\n`, '/c.yaml');
-    expect(parsed.settings).to.deep.equal({ ...unsetSettings, memory_budget: 1_048_576, cache_flush_ms: 5000 });
+    expect(parseConfig(`${VALID_CONFIG}cache_lines:\n`, '/c.yaml').settings).to.deep.equal({});
+    const parsed = parseConfig(`${VALID_CONFIG}memory_budget: 1048576\nelection_ms: 5s\n`, '/c.yaml');
+    expect(parsed.settings).to.deep.equal({ memory_budget: 1_048_576, election_ms: 5000 });
+  });
+
+  it('accepts every numeric node setting', () => {
+    const settings = Object.fromEntries(
+      ALL_SETTINGS.flatMap(([name, setting]) => (setting.kind === 'number' ? [[name, setting.default]] : [])),
+    );
+    const lines = Object.entries(settings).map(([name, value]) => `${name}: ${value}\n`);
+    expect(parseConfig(VALID_CONFIG + lines.join(''), '/c.yaml').settings).to.deep.equal(settings);
   });
 
   for (const [label, text, expected] of [
@@ -142,8 +143,19 @@ describe('local cluster configuration', () => {
     [
       'a log budget below the minimum',
       `${VALID_CONFIG}log_budget: 1000\n`,
-      /^line 7, column 1: log_budget: expected bytes, 67108864/,
+      /^line 7, column 1: log_budget: expected bytes, 1048576/,
     ],
+    [
+      'a log budget of fewer than four segments',
+      `${VALID_CONFIG}log_budget: 2Mi\n`,
+      /^line 7, column 1: log_budget: .* 4 times segment_bytes; segment_bytes is 16MiB by default$/,
+    ],
+    [
+      'heartbeats that are too rare for the election timeout',
+      `${VALID_CONFIG}election_ms: 2s\nheartbeat_ms: 1s\n`,
+      /^line 8, column 1: heartbeat_ms: heartbeat_ms must be at most a third of election_ms$/,
+    ],
+    ['a misspelled setting', `${VALID_CONFIG}electon_ms: 2s\n`, /^line 7, column 1: electon_ms: .*mean election_ms/],
     [
       'a non-numeric flush interval',
       `${VALID_CONFIG}cache_flush_ms: soon\n`,

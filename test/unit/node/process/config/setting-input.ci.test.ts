@@ -185,7 +185,7 @@ describe('settings input', () => {
     it("accepts the range bounds and addresses suggested for a local cluster's configuration file", () => {
       for (const name of ['stop_grace_ms', 'memory_budget', 'log_budget', 'cache_flush_ms', 'cache_bytes'])
         for (const value of extractBounds(errorMessageOf(() => readLocalClusterConfig(`${name}: x`))))
-          readLocalClusterConfig(`${name}: ${value}`);
+          readLocalClusterConfig(`${name}: ${value}\nsegment_bytes: ${widest.segment_bytes}`);
       const [, first, second] =
         /such as (\S+) or (\S+)/.exec(errorMessageOf(() => readLocalClusterConfig('', 'localhost:1'))) ?? [];
       for (const address of [first, second]) readLocalClusterConfig('', address ?? '');

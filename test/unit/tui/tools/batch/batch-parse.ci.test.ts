@@ -1,4 +1,5 @@
 /** Tests batch file parsing, and that every error is reported with its line and column. */
+
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -8,6 +9,7 @@ import { REPLICAS_MAX } from '../../../../../protocol/schema/primitives/replicat
 import { type Batch, flattenSteps } from '../../../../../tui/tools/batch/batch.js';
 import { BATCH_LIMITS } from '../../../../../tui/tools/batch/limits.js';
 import { parseBatch, readBatch } from '../../../../../tui/tools/batch/read.js';
+import { describeUnusedSettings } from '../../../../../tui/tools/batch/target.js';
 
 /** Parses `text` as a batch file. The file name determines the format (default: YAML). */
 function parseText(text: string, file = 'b.yaml', set: Record<string, unknown> = {}): Batch {
@@ -105,6 +107,14 @@ steps:
   it('reads a session TTL for each client', () => {
     const text = `version: 1\nvars: {ttl: 2s}\nclients:\n  - {name: a, ttl: "\${ttl}", steps: [size]}\n  - {name: b, steps: [size]}\n`;
     expect(parseText(text).clients.map(({ ttl_ms }) => ttl_ms)).to.deep.equal([2000, null]);
+  });
+
+  it('reads the node settings of a temporary cluster, and warns if the batch runs on another cluster', () => {
+    const batch = parseText(`${batchWithSteps('- size')}temp: {election_ms: 5s, cache_bytes: 2Mi}\n`);
+    const settings = { election_ms: 5000, cache_bytes: 2 << 20 };
+    expect(batch.target).to.deep.equal({ kind: 'temp', nodes: 3, settings });
+    expect(describeUnusedSettings(batch, batch.target)).to.equal(null);
+    expect(describeUnusedSettings(batch, { kind: 'local' })).to.contain('sets election_ms and cache_bytes only for');
   });
 
   it('accepts JSON, including tab indentation', () => {
@@ -492,7 +502,22 @@ describe('batch file errors', () => {
     [
       'a replication factor of 0',
       `${batchWithSteps('- size')}temp: {replicas: 0}\n`,
-      `4:18 expected a replication factor from 1 to ${REPLICAS_MAX}`,
+      `4:18 expected an integer from 1 to ${REPLICAS_MAX}`,
+    ],
+    [
+      'a misspelled node setting',
+      `${batchWithSteps('- size')}temp: {electon_ms: 5s}\n`,
+      '4:8 unexpected key electon_ms; did you mean election_ms?',
+    ],
+    [
+      'a node setting outside `temp`',
+      `${batchWithSteps('- size')}election_ms: 5s\n`,
+      '4:1 unexpected key election_ms: a node setting belongs in `temp`',
+    ],
+    [
+      'node settings that conflict',
+      `${batchWithSteps('- size')}temp: {election_ms: 100}\n`,
+      '4:21 heartbeat_ms must be at most a third of election_ms; heartbeat_ms is 100ms by default',
     ],
     [
       'too many nodes',
