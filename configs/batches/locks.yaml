@@ -1,80 +1,45 @@
-# Locks during failures. First, the leader that manages locks is killed while a lock is held: the new leader keeps the
-# lock, with the same fencing token, until it is released. Then the holder crashes: the next waiter gets the lock within
-# the holder's session TTL plus one second, with a higher token, and the old token is rejected.
 version: 1
 name: locks
+description: A lock survives a failover. Its holder then loses it, and the fencing token stops that holder's late write.
 temp: true
 
 vars:
-  # Maximum time for the cluster to recover after the leader is killed.
+  # The maximum time for the cluster to recover after the leader is killed.
   recovery: 10s
-  # Session TTL of the holder that crashes, and the deadline for granting the lock to the next waiter (TTL + 1 s).
+  # The session TTL of the first holder, and the deadline for granting its lock to the next client (TTL + 1 s).
   ttl: 2s
   granted: 3s
 
 clients:
-  - name: holder
+  - name: alice
     ttl: ${ttl}
     steps:
-      - run: groups c
-        within: 20s
-        expect: { field: result.c.leader, match: "/^n/" }
+      - focus c
+      - { name: alice acquires the lock and its fencing token, run: acquire build, capture: { old: result.token } }
+      - write result alice --fence build:${old}
+
+      - name: The leader dies, but alice keeps the lock and the token
+        run: groups c
+        within: ${recovery}
+        expect: { field: result.c.leader, match: /^n/ }
         capture: { leader: result.c.leader }
-      - run: acquire build
-        expect: { field: result.mode, equals: x }
-        capture: { token: result.token }
-      - barrier: held
+      - kill ${leader}
+      - { run: 'fence build:${old}', within: '${recovery}', expect: { field: result.valid, equals: true } }
+      - { run: try build, as: bob, expect: { error: WOULD_BLOCK } }
 
-      # The lock survives the loss of the leader.
-      - run: kill ${leader}
-        expect: { field: result.state, equals: killed }
-      - run: fence build:${token}
-        within: ${recovery}
-        expect: { field: result.valid, equals: true }
-      - run: groups c
-        within: ${recovery}
-        expect: { field: result.c.leader, not: "${leader}", match: "/^n/" }
-      - run: lock build
-        within: ${recovery}
-        expect:
-          all:
-            - { field: result.lastToken, equals: "${token}" }
-            - { field: result.holders.length, equals: 1 }
-      - run: try build
-        as: next
-        expect: { error: WOULD_BLOCK }
-      - run: release build
-        expect: { field: result.held, equals: 0 }
-      - run: fence build:${token}
-        expect: { field: result.valid, equals: false }
-      - run: start ${leader}
+      - { name: 'alice vanishes, and her session expires', vanish: alice }
+      - { run: 'fence build:${old}', as: bob, within: '${granted}', expect: { field: result.valid, equals: false } }
 
-      # The holder crashes while another client is waiting for the lock.
-      - run: acquire build
-        expect: { field: result.token, above: "${token}" }
-        capture: { last: result.token }
-      - barrier: again
-      - run: lock build
-        within: ${recovery}
-        expect: { field: result.queue.length, equals: 1 }
-      - vanish: holder
-      - run: lock build
-        within: ${granted}
-        expect: { field: result.holders.0.client, match: "/next$/" }
-      - barrier: dead
-      - run: fence build:${last}
-        expect: { field: result.valid, equals: false }
-      # The old token is rejected, because the queue's Raft group has seen the next holder's higher token.
-      - run: size --fence build:${last}
+      - name: bob acquires the lock with a higher token, and writes
+        run: acquire build
+        as: bob
+        expect: { field: result.token, above: '${old}' }
+        capture: { new: result.token }
+      - { run: 'write result bob --fence build:${new}', as: bob }
+
+      - name: alice returns and writes with her old token, which is rejected
+        run: write result alice --fence build:${old}
         expect: { error: FENCED }
+      - { run: read result, expect: bob }
 
-  - name: next
-    steps:
-      - run: size
-      - barrier: held
-      - barrier: again
-      - run: acquire build --wait 20s
-        expect: { field: result.mode, equals: x }
-        capture: { token: result.token }
-      - run: size --fence build:${token}
-      - barrier: dead
+  - name: bob

@@ -73,6 +73,24 @@ describe('drills and batches in the TUI', function () {
     expect(temporaryClusters()).to.deep.equal([]);
   });
 
+  it("plays the manual's scene one step per Enter, and accepts commands while it waits", async () => {
+    const [panel = '', run = ''] = readExample('scenes.md', 'Scenes for a class or a game day', 'text').split('\n');
+    await openLocalCluster();
+    await type(panel, '─ locks');
+    await type(run, 'alice acquires the lock left');
+    await type('', 'bob acquires the lock right');
+    await type('', 'alice asks for the lock right');
+    await type('', 'bob asks for left');
+    await terminal.until("alice's wait", () => /right +exclusive .*bob.*alice/.test(terminal.text()));
+    await type('enqueue 5', 'added message');
+    expect(terminal.text()).to.not.include('bob releases right');
+    await type('', 'bob releases right');
+    await type('', 'Enter closes the temporary cluster');
+    expect(temporaryClusters()).to.have.lengthOf(1);
+    await type('', 'concord  mine');
+    await terminal.waitForText('deadlock: all');
+  });
+
   it('shows the vote and the win of leader-killed in the panes of their nodes, also in its replay', async () => {
     const columnsOf = (title: RegExp) => {
       const rows = terminal.rows();

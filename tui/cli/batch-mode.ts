@@ -16,9 +16,9 @@ import type { CommandPlace } from '../syntax/advice.js';
 import { supportsColour, supportsUnicode } from '../terminal/environment.js';
 import type { BatchClock, StepExecutor } from '../tools/batch/attempt.js';
 import { type Batch, type BatchTarget, countSteps } from '../tools/batch/batch.js';
+import { readBatchOrScene } from '../tools/batch/included-batches.js';
 import type { JunitSuite } from '../tools/batch/junit.js';
 import { BATCH_DEFAULTS, type BatchOptions } from '../tools/batch/options.js';
-import { readBatch } from '../tools/batch/read.js';
 import { formatStepJson, formatSummaryJson } from '../tools/batch/report-json.js';
 import { StepCases, toAppCase } from '../tools/batch/report-junit.js';
 import {
@@ -32,8 +32,10 @@ import {
 } from '../tools/batch/report-text.js';
 import { runBatchWithApps } from '../tools/batch/run-batch.js';
 import { type BatchTotals, createSyntheticReply } from '../tools/batch/step-result.js';
+import type { StepPause } from '../tools/batch/stepper.js';
 import { BatchSessions, chooseTarget, describeTarget, describeUnusedSettings } from '../tools/batch/target.js';
 import { errorCase, JunitReport } from './junit-report.js';
+import { createEnterPause, formatSteppedResult } from './stepped-run.js';
 
 const NON_TTY_COLUMNS = 100;
 
@@ -49,7 +51,7 @@ export async function runBatchFiles(
   files: readonly string[],
   options: GlobalOptions & Partial<BatchOptions>,
 ): Promise<number> {
-  const { set, check, junit: junitPath } = { ...BATCH_DEFAULTS, ...options };
+  const { set, check, step, junit: junitPath } = { ...BATCH_DEFAULTS, ...options };
   const [out, stderr] = [standardOutput(), standardError()];
   const junit = new JunitReport(junitPath, 'batches', files);
   let code: number = EXIT.ok;
@@ -68,13 +70,14 @@ export async function runBatchFiles(
   };
   const batches: (Batch | null)[] = [];
   for (const [index, file] of files.entries())
-    batches.push(await withErrorReport(index, file, () => readBatch(file, { set })));
+    batches.push(await withErrorReport(index, file, () => readBatchOrScene(file, { set })));
   // Run nothing if any batch file has an error.
   if (code !== EXIT.ok && !check) return code;
+  using stepping = step && !check ? createEnterPause() : undefined;
   for (const [index, batch] of batches.entries()) {
     if (batch === null) continue;
     const verdict = await withErrorReport(index, batch.file, () =>
-      (check ? reportValidBatch : runOneBatch)(batch, options),
+      check ? reportValidBatch(batch, options) : runOneBatch(batch, options, stepping?.pause),
     );
     if (verdict !== null) {
       junit.setResult(index, verdict.suite, verdict.code);
@@ -99,7 +102,7 @@ async function reportValidBatch(batch: Batch, options: GlobalOptions): Promise<B
   return { code: EXIT.ok, suite: { name: batch.name, ms: 0, cases: new StepCases(batch).list() } };
 }
 
-async function runOneBatch(batch: Batch, given: GlobalOptions): Promise<BatchVerdict> {
+async function runOneBatch(batch: Batch, given: GlobalOptions, pause: StepPause | undefined): Promise<BatchVerdict> {
   const [out, stderr] = [standardOutput(), standardError()];
   // `--connect` is already resolved, with its login. The default cluster applies only if the file selects none.
   const options = given.connect.length > 0 ? given : await resolveAddresses(given, batch.target.kind === 'local');
@@ -134,12 +137,15 @@ async function runOneBatch(batch: Batch, given: GlobalOptions): Promise<BatchVer
       vanish: (client) => sessions.vanish(client),
       report: (stepResult) => {
         cases.add(stepResult);
-        void out.writeLine(options.json ? formatStepJson(stepResult, batch) : formatStep(stepResult, batch, style));
+        const format = options.json ? formatStepJson : pause ? formatSteppedResult : formatStep;
+        const text = format(stepResult, batch, style);
+        if (text !== '') void out.writeLine(text);
         for (const note of formatStepNotes(stepResult, batch)) void stderr.writeLine(note);
         // Stop the batch if standard output is closed, because its remaining reports would be lost.
         return !out.closed && !(options.stopOnError && stepResult.outcome === 'missed');
       },
       execute,
+      pause,
       clock: realClock,
       interrupt,
       forceStop,

@@ -12,10 +12,10 @@ import { RECORDING_FILE, savePrivateFile } from '../platform/private-file.js';
 import type { Recording } from '../screen/recording/recording.js';
 import { encodeRecording } from '../screen/recording/recording-file.js';
 import type { Batch } from '../tools/batch/batch.js';
+import { readDrill } from '../tools/batch/included-batches.js';
 import { formatBatchHeader, formatCountOf, formatStep, type ReportStyle } from '../tools/batch/report-text.js';
 import type { StepResult } from '../tools/batch/step-result.js';
 import { type BatchSessions, chooseTarget, describeTarget, describeUnusedSettings } from '../tools/batch/target.js';
-import { readDrill } from '../tools/drill/included-drills.js';
 import type { DrillOptions } from '../tools/drill/options.js';
 import { DrillRecorder } from '../tools/drill/recorder.js';
 import {

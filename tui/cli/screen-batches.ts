@@ -10,10 +10,11 @@ import { createLiveContext, type ScreenOptions } from '../screen/live-context.js
 import type { BatchCommand, BatchConsole, ScreenContext } from '../screen/screen-context.js';
 import { createEvent } from '../screen/state/screen-state.js';
 import type { Batch, BatchTarget } from '../tools/batch/batch.js';
-import { readBatch } from '../tools/batch/read.js';
+import { readBatchOrScene, readDrill } from '../tools/batch/included-batches.js';
 import { formatBatchSummary, formatStep, formatStepNotes, type ReportStyle } from '../tools/batch/report-text.js';
 import { runBatchWithApps } from '../tools/batch/run-batch.js';
 import type { StepResult } from '../tools/batch/step-result.js';
+import type { StepPause } from '../tools/batch/stepper.js';
 import {
   type BatchSessions,
   DEFAULT_TEMP_TARGET,
@@ -21,12 +22,12 @@ import {
   describeUnusedSettings,
 } from '../tools/batch/target.js';
 import { parseTypedValue } from '../tools/batch/template.js';
-import { readDrill } from '../tools/drill/included-drills.js';
 import { RESOURCE_NAME } from '../tools/drill/load.js';
 import { DRILL_DEFAULTS } from '../tools/drill/options.js';
 import { type DrillResult, formatDrillText, hasPassed } from '../tools/drill/report.js';
 import { createSessions, formatBatchError, realClock } from './batch-mode.js';
 import { formatDrillStep, recordDrill, saveRecording } from './drill-mode.js';
+import { formatSteppedResult } from './stepped-run.js';
 
 /** The TUI indents the lines of a reply by this many cells more than printed lines. */
 const REPLY_INDENT = 2;
@@ -59,7 +60,13 @@ export async function runAtPrompt(
     await openSessions(batch, sessions, target, isTemp ? describeTarget(target) : console.clusterName(), jobConsole);
     if (isTemp && batch.target.kind === 'connect')
       jobConsole.print(`\`connect: ${describeTarget(batch.target)}\` does not apply to a drill at the prompt`, 'warn');
-    if (command.word === 'run') return showBatch(batch, sessions, jobConsole);
+    if (command.word === 'run') {
+      const isStepped = command.flags.step === true;
+      const outcome = await showBatch(batch, sessions, jobConsole, isStepped);
+      // The screen leaves a temporary cluster when its batch ends, which would hide the effect of the last step.
+      if (isStepped && isTemp) await jobConsole.awaitEnter('Enter closes the temporary cluster', jobConsole.signal);
+      return outcome;
+    }
     return (await showDrill(batch, sessions, DRILL_DEFAULTS.recordings, jobConsole)).outcome;
   };
   const { view } = handle.context;
@@ -94,7 +101,7 @@ function readForPrompt(command: BatchCommand, console: BatchConsole): Batch {
   const { file } = command.arguments;
   try {
     const set = new Map((command.flags.set ?? []).map(([name, text]) => [name, parseTypedValue(text)]));
-    return (command.word === 'drill' ? readDrill : readBatch)(file, { set });
+    return (command.word === 'drill' ? readDrill : readBatchOrScene)(file, { set });
   } catch (error) {
     // The reply has room for only the first error of the file.
     if (error instanceof ConcordError && Number(error.details['count']) > 1)
@@ -169,15 +176,31 @@ export async function showDrill(
   return { outcome: toOutcome(text, hasPassed(result)), result };
 }
 
-async function showBatch(batch: Batch, sessions: BatchSessions, console: BatchConsole): Promise<CommandOutcome> {
+async function showBatch(
+  batch: Batch,
+  sessions: BatchSessions,
+  console: BatchConsole,
+  isStepped: boolean,
+): Promise<CommandOutcome> {
+  let isPaused = false;
+  const pause: StepPause = async (label, signal) => {
+    isPaused = true;
+    console.print(redactSecrets(label), 'plain');
+    console.acceptLines();
+    await console.awaitEnter('Enter runs this step', signal);
+    isPaused = false;
+  };
   const totals = await runBatchWithApps(batch, sessions.apps, {
     context: (client) => sessions.context(client),
     vanish: (client) => sessions.vanish(client),
-    onStepStart: (line) => startStep(console, line),
+    // The step of another client must not replace the instruction to press Enter.
+    onStepStart: (line) => !isPaused && startStep(console, line),
     report: (step) => {
-      printStep(console, step, batch, formatStep(step, batch, reportStyle(console)));
+      const text = (isStepped ? formatSteppedResult : formatStep)(step, batch, reportStyle(console));
+      if (text !== '') printStep(console, step, batch, text);
       return true;
     },
+    pause: isStepped ? pause : undefined,
     clock: realClock,
     interrupt: console.signal,
     forceStop: console.forceStop,

@@ -1,4 +1,5 @@
 /** Runs the TUI's command lines one at a time, with a bounded queue, confirmation and cancellation. */
+import { addAbortListener } from 'node:events';
 import { ConcordError } from '../../protocol/errors.js';
 import { ownValue } from '../../protocol/util/records.js';
 import { isBlankLine, type ParsedCommand, tryParseCommand } from '../commands/parser/index.js';
@@ -64,6 +65,8 @@ export class CommandRunner {
   readonly #ahead = new Set<RunningCommand>();
   readonly #tasks = new Set<Promise<Reply>>();
   #onAnswer: ((isConfirmed: boolean) => void) | null = null;
+  /** Continues a task that has called `awaitEnter`. */
+  #onEnter: (() => void) | null = null;
   /** Like `WaitingLine.meantFor`, for the text in the prompt. */
   #draftMeantFor: string | undefined;
 
@@ -91,6 +94,7 @@ export class CommandRunner {
   }
 
   submit(line: string): void {
+    if (line.trim() === '') this.#onEnter?.();
     // Like its key, a view command does not wait for the running command. Among pasted lines, it keeps its place.
     if (!this.#tryViewCommand(line) && !this.#tryRunAhead(line)) this.#enqueue([line]);
   }
@@ -412,10 +416,19 @@ export class CommandRunner {
   #start(command: RunningCommand): TaskControls {
     const { id, controller, forceStop } = command;
     this.#store.dispatch({ kind: 'output', change: { do: 'started', id } });
+    const onProgress = (text: string) =>
+      this.#store.dispatch({ kind: 'output', change: { do: 'progress', id, text } }, 'soon');
     return {
       signal: controller.signal,
       forceStop: forceStop.signal,
-      onProgress: (text) => this.#store.dispatch({ kind: 'output', change: { do: 'progress', id, text } }, 'soon'),
+      onProgress,
+      awaitEnter: async (text, signal) => {
+        const entered = Promise.withResolvers<void>();
+        using _listener = addAbortListener(signal, () => entered.resolve());
+        this.#onEnter = entered.resolve;
+        onProgress(text);
+        await entered.promise;
+      },
       confirm: (text) => this.#confirm(text, controller.signal),
       acceptLines: () => {
         command.acceptsLines = true;

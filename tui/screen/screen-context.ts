@@ -43,6 +43,8 @@ export interface TaskControls {
   onProgress(text: string): void;
   /** Asks the user. Resolves with false if they decline, which also drops the queued lines, or if `signal` aborts. */
   confirm(text: string): Promise<boolean>;
+  /** Shows `text` next to the spinner until the user enters an empty line, or `signal` aborts. */
+  awaitEnter(text: string, signal: AbortSignal): Promise<void>;
   /**
    * Declares that the waiting lines can go to the displayed cluster. If a task ends without this call, they may be meant
    * for a temporary cluster, and need confirmation.

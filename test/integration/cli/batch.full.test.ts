@@ -84,6 +84,13 @@ describe('concord run', function () {
     }
   });
 
+  it('runs a scene by its name, and stops waiting for Enter at the end of standard input', async () => {
+    const { code, out, err } = await runBatch(['deadlock', '--step', '--timeout', '30s']);
+    expect(code, `${out}${err}`).to.equal(0);
+    expect(err).to.match(/^next: alice acquires the lock left \(press Enter\)\nnext: bob acquires/);
+    expect(out).to.include('the victim of a').and.not.include('barrier');
+  });
+
   for (const name of readdirSync(BATCH_DIRECTORY))
     it(`passes the bundled ${name} on a temporary cluster and leaves no files`, async () => {
       const overrides = (DEADLINE_OVERRIDES[name] ?? []).flatMap((variable) => ['--set', variable]);

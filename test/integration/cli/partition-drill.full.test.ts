@@ -6,7 +6,7 @@ import { expect } from 'chai';
 import { createSessions, realClock } from '../../../tui/cli/batch-mode.js';
 import { DEFAULT_OPTIONS } from '../../../tui/config/global-options.js';
 import type { BatchTarget } from '../../../tui/tools/batch/batch.js';
-import { readDrill } from '../../../tui/tools/drill/included-drills.js';
+import { readDrill } from '../../../tui/tools/batch/included-batches.js';
 import { formatDrillText } from '../../../tui/tools/drill/report.js';
 import { runDrill } from '../../../tui/tools/drill/run-drill.js';
 

@@ -8,6 +8,7 @@ import type { Batch } from '../../../tui/tools/batch/batch.js';
 import { parseBatch } from '../../../tui/tools/batch/read.js';
 import { runBatch } from '../../../tui/tools/batch/run-batch.js';
 import type { BatchTotals, StepResult } from '../../../tui/tools/batch/step-result.js';
+import type { StepPause } from '../../../tui/tools/batch/stepper.js';
 import {
   bodyOf,
   createCommandContext,
@@ -29,6 +30,7 @@ export interface BatchRunResult {
 export interface BatchHarnessOptions {
   readonly cluster?: FakeCluster | ConcordError;
   readonly stopOnError?: boolean;
+  readonly pause?: StepPause;
   readonly file?: string;
   /** Called before the first step, with functions that send the first and the second interrupt. */
   readonly exposeInterrupts?: (interruptOnce: () => void, interruptAgain: () => void) => void;
@@ -66,6 +68,7 @@ export async function runBatchText(text: string, options: BatchHarnessOptions = 
       stepResults.push(step);
       return !(options.stopOnError === true && step.outcome === 'missed');
     },
+    pause: options.pause,
     clock: fakeClock,
     interrupt: interrupt.signal,
     forceStop: forceStop.signal,

@@ -20,6 +20,17 @@ export const INCLUDED_DRILLS = {
   'power-cut': { help: 'cut the power of all nodes', effect: 'changes' },
 } as const;
 
+/** The files in configs/batches that each stage one effect, and whose step names narrate it. */
+export const INCLUDED_SCENES = {
+  deadlock: { help: 'two clients wait for each other, and the cluster refuses one', effect: 'reads' },
+  locks: { help: "a fencing token stops the write of a lock's former holder", effect: 'reads' },
+  work: { help: 'a message that is not acknowledged is redelivered', effect: 'reads' },
+  cache: { help: 'a cache line passes through the MESI states', effect: 'reads' },
+  files: { help: "a node catches up on files, and repairs a file's corrupt copy", effect: 'reads' },
+} as const;
+
+export const STEP_HELP = 'show the name of each step, and wait for Enter before running it';
+
 const SET_FLAG = { name: 'set', kind: 'pairs', help: 'override a variable of the batch file (repeatable)' } as const;
 
 const CANCEL_HELP = 'After one Ctrl-C, the `finally` steps still run; a second Ctrl-C skips them.';
@@ -53,13 +64,19 @@ export const BATCH_COMMANDS = {
   run: defineCommand({
     ...screenOnly('run', advice`in a shell, use ${suggestInShell('run FILE')}`),
     arguments: [
-      { name: 'file', kind: 'path', help: 'a batch file: YAML, JSON, or plain text with one command per line' },
+      {
+        name: 'file',
+        kind: 'path',
+        placeholder: 'name|file',
+        help: 'a batch file (YAML, JSON, or plain text with one command per line), or the name of an included scene',
+        choices: INCLUDED_SCENES,
+      },
     ],
-    flags: [SET_FLAG],
+    flags: [{ name: 'step', kind: 'switch', help: STEP_HELP }, SET_FLAG],
     // In read-only mode, each step that changes something is rejected.
     effect: 'reads',
     help: 'run the commands in a batch file and check their replies',
     details: `The batch runs on the TUI's cluster. If the file's \`connect\` names another cluster, the TUI asks first. If the file has \`temp\`, the batch starts a temporary cluster, which the screen shows until the batch ends.\n${CANCEL_HELP}`,
-    examples: ['run configs/batches/tour.yaml'],
+    examples: ['run configs/batches/tour.yaml', 'run deadlock --step'],
   }),
 } as const;

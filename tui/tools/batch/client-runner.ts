@@ -10,6 +10,7 @@ import { fillCommand } from './fill-command.js';
 import { BATCH_LIMITS } from './limits.js';
 import { FieldPathError, fillFieldPath, getReplyField } from './reply-fields.js';
 import { createSyntheticReply, type StepResult } from './step-result.js';
+import type { Stepper } from './stepper.js';
 import { MissingVariableError, type VariableLookup } from './template.js';
 
 export interface ClientEnvironment {
@@ -20,6 +21,7 @@ export interface ClientEnvironment {
   readonly execute: StepExecutor;
   readonly clock: BatchClock;
   readonly barriers: Barriers;
+  readonly stepper?: Stepper | undefined;
   readonly continueOnFailure: boolean;
 }
 
@@ -68,7 +70,9 @@ export class ClientRunner {
     return true;
   }
 
-  #runStep(step: BatchStep, iteration: Iteration): Promise<boolean> {
+  async #runStep(step: BatchStep, iteration: Iteration): Promise<boolean> {
+    const { stepper } = this.#env;
+    if (stepper && step.kind !== 'do') await stepper.awaitTurn(this.#client.name, step, iteration.signal);
     switch (step.kind) {
       case 'do':
         return this.#runRepeated(step.repeat, iteration, (inner) => this.#runStepList(step.steps, inner));

@@ -1,5 +1,6 @@
 /** The subcommand `concord run` and its options. */
 import { Command, InvalidArgumentError } from 'commander';
+import { STEP_HELP } from '../../commands/definitions/batches.js';
 import { addGlobalOptions } from '../../config/global-options.js';
 import { BATCH_LIMITS } from './limits.js';
 import { parseTypedValue, VARIABLE_NAME_PATTERN } from './template.js';
@@ -15,15 +16,21 @@ export interface BatchFileOptions {
 export interface BatchOptions extends BatchFileOptions {
   /** If true, the batch files are validated but not run. */
   readonly check: boolean;
+  /** If true, the run waits for Enter before each step. */
+  readonly step: boolean;
 }
 
-export const BATCH_DEFAULTS: BatchOptions = { set: new Map(), junit: null, check: false };
+export const BATCH_DEFAULTS: BatchOptions = { set: new Map(), junit: null, check: false, step: false };
 
 export function createRunCommand(): Command {
   const command = new Command('run')
     .description('run the commands in batch files and check their replies')
-    .argument('<file...>', 'batch files: YAML, JSON, or plain text with one command per line')
+    .argument(
+      '<file...>',
+      'batch files (YAML, JSON, or plain text with one command per line), or names of included scenes',
+    )
     .option('--check', 'validate the files without running them, and report the line and column of each error')
+    .option('--step', STEP_HELP)
     .addHelpText('after', `\n${RUN_HELP}`);
   return addBatchFileOptions(command);
 }

@@ -37,7 +37,8 @@ export function formatStep(stepResult: StepResult, batch: Batch, style: ReportSt
   const { outcome, client, step, reply, runs, ms } = stepResult;
   const { glyph, label, tone } = OUTCOME_MARKS[outcome];
   const width = Math.max(...batch.clients.map(({ name }) => name.length));
-  const clientLabel = batch.clients.length > 1 ? `${client.padEnd(width)}  ` : '';
+  const clientLabel =
+    batch.clients.length > 1 ? `${((step.kind === 'run' && step.asClient) || client).padEnd(width)}  ` : '';
   const isRepeated = step.kind === 'run' && runs > 1 && outcome === 'held';
   const command = escapeHidden(formatTitle(step) + (isRepeated ? step.command.source : reply.command));
   const times = runs > 1 ? `  ×${runs}` : '';

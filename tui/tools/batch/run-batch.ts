@@ -9,6 +9,7 @@ import { Barriers } from './barriers.js';
 import { type Batch, countSteps } from './batch.js';
 import { ClientRunner } from './client-runner.js';
 import { type BatchTotals, type StepResult, stepExitCode } from './step-result.js';
+import { type StepPause, Stepper } from './stepper.js';
 
 export interface BatchEnvironment {
   /** Returns the context for a client's commands. Each client has its own session. */
@@ -17,6 +18,8 @@ export interface BatchEnvironment {
   vanish(client: string): void;
   /** Called with a step's command when the step starts. A repeated step is announced once. */
   onStepStart?(line: string): void;
+  /** If present, the clients pause before their steps, as `Stepper` decides. */
+  readonly pause?: StepPause | undefined;
   /** Called when a step ends. Returning false stops all steps except the `finally` steps. */
   report(result: StepResult): boolean;
   /** Default: `executeCommand`. */
@@ -52,6 +55,7 @@ export async function runBatch(batch: Batch, env: BatchEnvironment): Promise<Bat
   // Each in-flight command adds a listener (one per node for cluster status), which would trigger the leak warning.
   for (const signal of [stop.signal, env.forceStop]) setMaxListeners(0, signal);
   const barriers = new Barriers(batch.clients);
+  const stepper = env.pause && new Stepper(batch, env.pause);
   const stopAll = () => {
     stop.abort();
     barriers.breakAll('the batch was stopped');
@@ -69,7 +73,7 @@ export async function runBatch(batch: Batch, env: BatchEnvironment): Promise<Bat
   const clients = interrupt.aborted ? [] : batch.clients;
   await Promise.all(
     clients.map(async (client) => {
-      const runner = new ClientRunner(client, { ...env, execute, report, barriers, continueOnFailure });
+      const runner = new ClientRunner(client, { ...env, execute, report, barriers, stepper, continueOnFailure });
       await runner.runSteps(stop.signal);
       barriers.markFinished(client.name);
       await runner.runFinally(env.forceStop);

@@ -1,7 +1,7 @@
 /** Describes the steps of a drill in sentences. */
 import type { ParsedCommand } from '../../commands/parser/command-lookup.js';
 import type { Reply } from '../../commands/runtime/reply.js';
-import { summarizeReply } from '../../commands/runtime/reply-presentation.js';
+import { isStoredValue, summarizeReply } from '../../commands/runtime/reply-presentation.js';
 import { pluralize } from '../../format/format.js';
 import { summarizeAvoidance } from '../../health/avoided-members.js';
 import type { GroupRow, NodeRow } from '../../health/status-rows.js';
@@ -19,6 +19,7 @@ export function describeReply(reply: StepReply): string {
   if (sentence !== undefined) return sentence;
   // The step expects its error.
   if (error !== null) return error.code === 'ALREADY' ? error.message : `failed as the step expects: ${error.message}`;
+  if (isStoredValue(reply) && reply.found !== false) return '';
   switch (parsed?.word) {
     case 'groups':
       return (result as readonly GroupRow[])

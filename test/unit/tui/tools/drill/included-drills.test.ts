@@ -3,7 +3,7 @@ import { readdirSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { expect } from 'chai';
 import { INCLUDED_DRILLS } from '../../../../../tui/commands/definitions/batches.js';
-import { readDrill } from '../../../../../tui/tools/drill/included-drills.js';
+import { readDrill } from '../../../../../tui/tools/batch/included-batches.js';
 import { failureOf } from '../../../../support/failure.js';
 
 describe('included drills', () => {

@@ -7,8 +7,8 @@ import { parseCommand } from '../../../../../tui/commands/parser/parse.js';
 import { errorReply } from '../../../../../tui/commands/runtime/execute.js';
 import { listNodeWords } from '../../../../../tui/commands/runtime/node-resolver.js';
 import { countSteps } from '../../../../../tui/tools/batch/batch.js';
+import { readDrill } from '../../../../../tui/tools/batch/included-batches.js';
 import { parseBatch } from '../../../../../tui/tools/batch/read.js';
-import { readDrill } from '../../../../../tui/tools/drill/included-drills.js';
 import { describeReply } from '../../../../../tui/tools/drill/step-text.js';
 import { FakeDrillCluster } from '../../../../support/tui/fake-drill-cluster.js';
 
