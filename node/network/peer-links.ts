@@ -78,6 +78,12 @@ export interface PeerLinksOptions {
   readonly hedge_ms: number;
 }
 
+export interface SendObserver {
+  readonly isActive: boolean;
+  /** `isQueued` is false if the message was dropped, because the link is down. */
+  onSent(peer: string, message: WireMessage, isQueued: boolean, now: number): void;
+}
+
 interface PeerLink {
   readonly id: string;
   readonly addresses: PeerAddresses;
@@ -108,6 +114,7 @@ export function directAddressOf(host: string, address: string): string {
 
 export class PeerLinks {
   readonly roundTrips = new RoundTripMeter();
+  observer: SendObserver | null = null;
   readonly #env: Env;
   readonly #self: string;
   readonly #handlers: PeerLinkHandlers;
@@ -234,7 +241,9 @@ export class PeerLinks {
 
   /** Queues a message for a member, or drops it if the link is down. */
   send(id: string, message: WireMessage): void {
-    if (!this.#peers.get(id)?.connection?.send(message)) return;
+    const isQueued = this.#peers.get(id)?.connection?.send(message) === true;
+    if (this.observer?.isActive) this.observer.onSent(id, message, isQueued, this.#env.scheduler.now());
+    if (!isQueued) return;
     if (message.kind === 'heartbeat') this.roundTrips.onSent(id, 'heartbeat', message.round, this.#env.scheduler.now());
     else if (message.kind === 'ping')
       this.roundTrips.onSent(id, 'ping', message.correlation, this.#env.scheduler.now());

@@ -6,6 +6,7 @@ import { LIMITS } from '../../protocol/limits.js';
 import { SEARCH_TEXT_LENGTH_MAX, SEARCH_TEXTS_MAX } from '../../protocol/schema/compaction.js';
 import type { ComparisonResult } from '../../protocol/schema/node-state.js';
 import { encodeQuorumReport, type QuorumReport } from '../../protocol/schema/quorum.js';
+import type { RaftMessageReport } from '../../protocol/schema/raft-messages.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import type { RequestTimings } from '../../protocol/schema/trace-data.js';
 import { ownValue } from '../../protocol/util/records.js';
@@ -63,6 +64,8 @@ export interface AdminHost extends ReplicaSource {
   /** Skips the log entry at which the replicas of a Raft group have stopped. @throws ConcordError INVALID */
   skip(replica: Replica, index: number, force: boolean, done: (entry: SkippedEntry) => void): void;
   status(): unknown;
+  /** Starts or prolongs the recording of a replica's messages, and returns the records from the number `from` on. */
+  readMessages(replica: Replica, from: number): RaftMessageReport;
   reportQuorum(groups: readonly string[]): QuorumReport;
   /** Returns one page of the sessions whose IDs are greater than `after`. Only for the leader of group `c`. */
   listSessions(after: number): unknown;
@@ -165,7 +168,10 @@ export class AdminHandler {
       respond(null, host.metrics(pattern, orNull(u53).check(argument['from'] ?? null)));
     } else if (command === 'ring') respond(null, host.describePlacement(nameField.check(argument['name'] ?? '')));
     else if (command === 'log') this.#readLog(argument, respond);
-    else if (command === 'trace') this.#trace(client, argument, respond);
+    else if (command === 'messages') {
+      const replica = requireReplica(host, groupField.check(argument['group']));
+      respond(null, host.readMessages(replica, u53.check(argument['from'] ?? 0)));
+    } else if (command === 'trace') this.#trace(client, argument, respond);
     else if (command === 'compare') this.#compare(argument, deadline_ms, respond);
     else if (command === 'skip') this.#skip(argument, respond);
     else if (command === 'transfer') this.#transfer(argument, Math.min(deadline_ms, TRANSFER_WAIT_MS_MAX), respond);

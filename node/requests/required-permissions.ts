@@ -25,6 +25,7 @@ const MONITORING_COMMANDS: ReadonlySet<string> = new Set([
   'status',
   'quorum',
   'log',
+  'messages',
   'metrics',
   'sessions',
   'ring',

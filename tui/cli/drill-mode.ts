@@ -11,6 +11,7 @@ import { resolveDestination } from '../platform/local-file.js';
 import { RECORDING_FILE, savePrivateFile } from '../platform/private-file.js';
 import type { Recording } from '../screen/recording/recording.js';
 import { encodeRecording } from '../screen/recording/recording-file.js';
+import type { BatchConsole } from '../screen/screen-context.js';
 import type { Batch } from '../tools/batch/batch.js';
 import { readDrill } from '../tools/batch/included-batches.js';
 import { formatBatchHeader, formatCountOf, formatStep, type ReportStyle } from '../tools/batch/report-text.js';
@@ -136,8 +137,10 @@ export async function recordDrill(
   batch: Batch,
   sessions: BatchSessions,
   env: Omit<DrillEnvironment, 'sessions' | 'clock' | 'onStepsStart'>,
+  screen?: Pick<BatchConsole, 'watchRaftMessages'>,
 ): Promise<RecordedDrill | null> {
   const recorder = new DrillRecorder();
+  const unwatch = screen?.watchRaftMessages(recorder.recordRaftMessages);
   try {
     await recorder.start(sessions.context(RECORDER_CLIENT_NAME));
     const result = await runDrill(batch, {
@@ -153,6 +156,7 @@ export async function recordDrill(
     });
     return result && { result, recording: recorder.finish(batch.name, listFailures(result)) };
   } finally {
+    unwatch?.();
     recorder.close();
     // After an error, `--watch` keeps the sessions open until the user quits.
     await sessions.apps.close();

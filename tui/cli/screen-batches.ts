@@ -156,17 +156,22 @@ export async function showDrill(
   const { context } = sessions.handle;
   context.view.select({ focus: (await context.cluster()).groupOf(RESOURCE_NAME) });
   console.onProgress('starting the background load');
-  const drill = await recordDrill(batch, sessions, {
-    interrupt: console.signal,
-    forceStop: console.forceStop,
-    onStepStart: (line) => startStep(console, line),
-    onStepsEnd: () => console.onProgress('checking the guarantees'),
-    report: (step, at_ms) => {
-      printStep(console, step, batch, formatDrillStep(step, at_ms, batch, reportStyle(console)));
-      const line = step.reply.resolvedLine ?? step.reply.command;
-      console.addEvent(createEvent(step.outcome === 'missed' ? 'warn' : 'process', `drill step: ${line}`));
+  const drill = await recordDrill(
+    batch,
+    sessions,
+    {
+      interrupt: console.signal,
+      forceStop: console.forceStop,
+      onStepStart: (line) => startStep(console, line),
+      onStepsEnd: () => console.onProgress('checking the guarantees'),
+      report: (step, at_ms) => {
+        printStep(console, step, batch, formatDrillStep(step, at_ms, batch, reportStyle(console)));
+        const line = step.reply.resolvedLine ?? step.reply.command;
+        console.addEvent(createEvent(step.outcome === 'missed' ? 'warn' : 'process', `drill step: ${line}`));
+      },
     },
-  });
+    console,
+  );
   if (drill === null) throw cancelledError('the drill was cancelled, and none of its faults remain');
   const { result, recording } = drill;
   console.keepRecording(recording);

@@ -14,11 +14,13 @@ import { CommandRunner, type RunnerTask, type ScreenStore } from './command-runn
 import { InputHandler } from './input-handler.js';
 import { pollQueues } from './queue-poller.js';
 import { pollRaftLog } from './raft-log-poller.js';
+import { pollRaftMessages } from './raft-message-poller.js';
 import type { Recording } from './recording/recording.js';
 import { readRecording } from './recording/recording-file.js';
 import { createReplayContext } from './replay-context.js';
 import { memoizeDisplayedState } from './rewind.js';
 import type { BatchConsole, BatchJob, ScreenContext, TaskControls } from './screen-context.js';
+import type { MessageBatch } from './state/raft-messages.js';
 import { reduceScreen } from './state/reducer.js';
 import { initialScreenState, type ScreenState } from './state/screen-state.js';
 import { clusterTitle, focusedGroup } from './state/selectors.js';
@@ -56,6 +58,7 @@ export class ClusterView {
   readonly #host: ViewHost;
   readonly #runner: CommandRunner;
   readonly #cleanups: (() => void)[];
+  readonly #raftMessageListeners = new Set<(batch: MessageBatch) => void>();
   #lastDrill: Recording | null = null;
   #isClosed = false;
 
@@ -107,7 +110,13 @@ export class ClusterView {
       this.#cleanups.push(startTicker(store, context), pollRaftLog(context, store, systemClock, this.getDisplayed));
     const browserLoader = context.cluster && new BrowserLoader(context.cluster, store, systemClock);
     this.#cleanups.push(() => browserLoader?.close());
-    if (context.cluster) this.#cleanups.push(pollQueues(context.cluster, store, systemClock));
+    if (!context.cluster) return;
+    this.#cleanups.push(
+      pollQueues(context.cluster, store, systemClock),
+      pollRaftMessages(context.cluster, store, systemClock, (batch) => {
+        for (const listener of this.#raftMessageListeners) listener(batch);
+      }),
+    );
   }
 
   /** Runs `job` under the title `line`, while the prompt accepts other commands. */
@@ -169,6 +178,10 @@ export class ClusterView {
         store.dispatch({ kind: 'output', change: { do: 'note', text, tone, isStep: true } }, 'soon'),
       addEvent: (event) => store.dispatch({ kind: 'event', event }, 'soon'),
       showAppOutput: (lines) => store.dispatch({ kind: 'app-lines', lines }, 'soon'),
+      watchRaftMessages: (listener) => {
+        this.#raftMessageListeners.add(listener);
+        return () => this.#raftMessageListeners.delete(listener);
+      },
       keepRecording: (recording) => {
         this.#lastDrill = recording;
       },

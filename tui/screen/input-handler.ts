@@ -14,7 +14,7 @@ import type { CommandRunner, ScreenStore } from './command-runner.js';
 import type { EditorCommand } from './editor/editor.js';
 import { LINE_LENGTH_MAX } from './editor/input-line.js';
 import { type BurstText, KeyBurst } from './key-burst.js';
-import { type RewindStep, timeAfterStep } from './rewind.js';
+import { displayedState, type RewindStep, SHORT_STEP_MS, timeAfterStep } from './rewind.js';
 import type { ScreenContext } from './screen-context.js';
 import { isPromptEmpty, readAnswer } from './state/answers.js';
 import { type ScrollRange, toBrowserAction } from './state/browser-input.js';
@@ -31,6 +31,7 @@ import {
 } from './state/key-bindings.js';
 import { findUnsettledReceipts } from './state/receipts.js';
 import type { PanelName, ScreenState } from './state/screen-state.js';
+import { showsRaftMessages } from './state/selectors.js';
 import { TypedAnswer } from './typed-answer.js';
 
 /** How long the TUI waits for the next key of `yes` before it quits. The shell would run any key that comes later. */
@@ -230,7 +231,7 @@ export class InputHandler {
     'output.up': (name) => this.#scroll(1, name),
     'output.down': (name) => this.#scroll(-1, name),
     stand: () => this.#rewindTo(this.#state.past === null ? this.#state.now : null),
-    'step.tenth': (name) => this.#stepRewind(100, name),
+    'step.tenth': (name) => this.#stepRewind(this.#shortStep, name),
     'step.seconds': (name) => this.#stepRewind(10_000, name),
     'step.event': (name) => this.#stepRewind('event', name),
     'step.update': (name) => this.#stepRewind('update', name),
@@ -397,6 +398,10 @@ export class InputHandler {
     const time = at ?? (isReplay ? recording.endTime : null);
     recording.opensAt = time;
     this.#deps.store.dispatch({ kind: 'stand', at: time });
+  }
+
+  get #shortStep(): RewindStep {
+    return showsRaftMessages(displayedState(this.#state, this.#deps.context.recording)) ? 'message' : SHORT_STEP_MS;
   }
 
   /** Moves the rewind time by one step, in the direction of the key `name`. Reaching the present ends the rewind. */

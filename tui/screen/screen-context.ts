@@ -6,6 +6,7 @@ import type { CommandOutcome } from '../connection/command-call.js';
 import type { GroupDisplay } from '../connection/selection.js';
 import type { LocalNode } from '../supervisor/types.js';
 import type { Recording } from './recording/recording.js';
+import type { MessageBatch } from './state/raft-messages.js';
 import type { AppLine, Confirmation, NewEvent } from './state/screen-state.js';
 
 export interface PromptGrammar {
@@ -63,6 +64,8 @@ export interface BatchConsole extends TaskControls {
   addEvent(event: NewEvent): void;
   /** Replaces the lines of apps that `tail` shows. */
   showAppOutput(lines: readonly AppLine[]): void;
+  /** Subscribes to the Raft messages that the open Raft panel reads. Returns a function that unsubscribes. */
+  watchRaftMessages(listener: (batch: MessageBatch) => void): () => void;
   /** Makes `recording` the one that `replay` opens by default. */
   keepRecording(recording: Recording): void;
   /** Displays the cluster of `context` while `job` runs, and then the previous cluster. Settles like `job`. */

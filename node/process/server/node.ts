@@ -265,12 +265,14 @@ export class Node {
   }
 
   #routeToReplicas(peer: string, message: WireMessage): void {
-    const { status, stateStorage, network, now, fatal } = this.#subsystems;
+    const { status, stateStorage, network, messageRecorder, now, fatal } = this.#subsystems;
     // A leader's status includes the replication progress of its followers.
     if (message.kind === 'append_reply') status.markChanged();
+    const record = messageRecorder.isActive ? messageRecorder.onReceiving(peer, message, now()) : undefined;
     try {
       if (!stateStorage.receive(peer, message) && !this.integrity.receive(peer, message))
         this.groups.multiRaft.receive(peer, message as PeerMessage, now());
+      record?.();
     } catch (error) {
       if (error instanceof LostEntriesError) fatal(new OlderCopyError(error.message));
       else if (error instanceof EntryBatchError)

@@ -54,6 +54,7 @@ import type { LogLocation, WriteAheadLog } from '../../storage/write-ahead-log.j
 import type { NodeHandlers, NodeOptions } from '../config/node-options.js';
 import { DiskWatchdog } from '../monitoring/disk-watchdog.js';
 import { reportLoads } from '../monitoring/load-report.js';
+import { MessageRecorder } from '../monitoring/message-recorder.js';
 import type { MetricsRegistry } from '../monitoring/metrics.js';
 import { createNodeMetrics } from '../monitoring/node-metrics.js';
 import { buildNodeState, listSessions } from '../monitoring/node-status.js';
@@ -121,6 +122,7 @@ export class Subsystems {
   readonly admin: AdminHandler;
   readonly timeSkipper = new TimeSkipper(this);
   readonly status: StatusFeed;
+  readonly messageRecorder = new MessageRecorder();
   readonly internalClient: InternalClient;
   readonly cache: NodeCache;
   readonly renewalGate = new RenewalGate();
@@ -212,6 +214,7 @@ export class Subsystems {
     this.cacheLosses = new LossReporter(this.groups, () => env.wall() + this.#skipped_ms(), handlers.event);
     this.files = this.#createFiles();
     this.network = this.#createNetwork(input);
+    this.network.peers.observer = this.messageRecorder;
     this.addressReporter = new AddressReporter(options, this.network, this.groups, this.internalClient);
     this.placement = new PlacementManager(options, this);
     this.redirects = new Redirects(id, this.groups, this.network, env.scheduler);
@@ -393,6 +396,7 @@ export class Subsystems {
       compareReplicas: (target, deadline, done) => integrity.comparer.requestComparison(target, deadline, done),
       skip: (target, index, force, done) => integrity.skip(target, index, force, done),
       status: () => buildNodeState(this),
+      readMessages: ({ raft }, from) => this.messageRecorder.read(raft, from, now()),
       reportQuorum: (names) => buildQuorumReport(this, names),
       listSessions: (after) => listSessions(groups, options.id, after, this.sessionAddresses),
       metrics: (pattern, from) => (from === null ? this.metrics.rows(pattern) : this.metrics.page(pattern, from)),

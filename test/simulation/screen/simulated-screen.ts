@@ -7,6 +7,7 @@ import { fetchStatusOnce } from '../../../tui/health/cluster-status.js';
 import { describeProblems } from '../../../tui/health/problems.js';
 import type { GroupRow, NodeRow } from '../../../tui/health/status-rows.js';
 import type { ScreenStore } from '../../../tui/screen/command-runner.js';
+import { Recording } from '../../../tui/screen/recording/recording.js';
 import { reduceScreen } from '../../../tui/screen/state/reducer.js';
 import { initialScreenState } from '../../../tui/screen/state/screen-state.js';
 import { ReducerStore, type ScreenClock } from '../../../tui/screen/state/store.js';
@@ -30,6 +31,7 @@ export interface CommandResults {
 export class SimulatedScreen {
   readonly store: ScreenStore;
   readonly clock: ScreenClock;
+  readonly recording = new Recording();
   /** Called before each action, and thus once in each state of the screen. */
   onAction = () => {};
   readonly #cluster: SimulatedCluster;
@@ -44,9 +46,10 @@ export class SimulatedScreen {
       after: (ms, task) => cluster.time.schedule(ms, task, null),
     };
     this.clock = clock;
-    this.store = new ReducerStore(initialScreenState('sim', false, clock.now()), reduceScreen, clock, () =>
-      this.onAction(),
-    );
+    this.store = new ReducerStore(initialScreenState('sim', false, clock.now()), reduceScreen, clock, (...change) => {
+      this.recording.onAction(...change);
+      this.onAction();
+    });
     this.store.dispatch({ kind: 'resize', columns: 160, rows: 50 });
     this.#cluster = cluster;
     this.#isLocal = isLocal;

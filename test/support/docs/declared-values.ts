@@ -11,6 +11,7 @@ import { ScaledLimits } from '../../../node/state-machine/scaled-limits.js';
 import { AMPLE_BUFFER_LIMITS } from '../../../protocol/config/buffer-limits.js';
 import { ALL_SETTINGS } from '../../../protocol/config/settings.js';
 import { LIMITS } from '../../../protocol/limits.js';
+import { RAFT_MESSAGE_LIMITS } from '../../../protocol/schema/raft-messages.js';
 import { QUEUE_DEFAULTS } from '../../../protocol/schema/services/queues/queue-settings.js';
 import { toLimitValues } from '../../../protocol/schema/services/service.js';
 import { mergeDeclarations } from '../../../protocol/schema/services/services.js';
@@ -34,6 +35,7 @@ const DECLARED = createContext({
   buffers: AMPLE_BUFFER_LIMITS,
   batch: BATCH_LIMITS,
   gateway: GATEWAY_LIMITS,
+  raft_messages: RAFT_MESSAGE_LIMITS,
   screen: SCREEN_LIMITS,
 });
 

@@ -123,8 +123,14 @@ export class Recording {
     return at;
   }
 
-  *actions(): Generator<TimedAction, void, undefined> {
-    for (const chapter of this.#chapters) for (const line of readLines(chapter).slice(1)) yield decodeAction(line);
+  /** Yields the actions that are later than the time `after`. */
+  *actions(after = Number.NEGATIVE_INFINITY): Generator<TimedAction, void, undefined> {
+    const first = this.#chapters.findLastIndex(({ at }) => at <= after);
+    for (const chapter of this.#chapters.slice(Math.max(0, first)))
+      for (const line of readLines(chapter).slice(1)) {
+        const timed = decodeAction(line);
+        if (timed.at > after) yield timed;
+      }
   }
 
   /**

@@ -75,7 +75,7 @@ export const KEY_BINDINGS: readonly KeyBinding[] = [
   createBinding('line', 'stand', 'f9', 'rewind, or return to live view', 'rewind'),
   createBinding('line', 'open', 'f10', ''),
   createBinding('past', 'step.event', 'up down', 'previous/next event'),
-  createBinding('past', 'step.tenth', 'left right', 'back/forward 0.1 s'),
+  createBinding('past', 'step.tenth', 'left right', '0.1 s or 1 Raft message'),
   createBinding('past', 'step.seconds', 'ctrl+left ctrl+right alt+left alt+right', 'back/forward 10 s'),
   createBinding('past', 'step.update', ', .', 'back/forward one update'),
   createBinding('past', 'step.end', 'home end', 'jump to start/end'),

@@ -15,6 +15,7 @@ import { updateOutages } from './outages.js';
 import { isPending, type OutputAction, reduceOutput } from './output-reducer.js';
 import { sampleQueues } from './queue-rows.js';
 import { updateQuorumLoss } from './quorum-events.js';
+import { addMessageBatch, type MessageBatch } from './raft-messages.js';
 import { sampleCommitProgress, sampleRequestRates } from './rate-samples.js';
 import {
   type NewEvent,
@@ -38,6 +39,7 @@ export type RecordedAction =
   /** Removes the output, except for queued and running commands. */
   | { readonly kind: 'clear' }
   | { readonly kind: 'log'; readonly rows: ScreenState['log'] }
+  | { readonly kind: 'raft-messages'; readonly batch: MessageBatch }
   | { readonly kind: 'queues'; readonly listing: ScreenState['queueListing'] }
   /** A message from one node to another. `ms` is its transit time; null if the message is lost. */
   | {
@@ -240,6 +242,8 @@ function applyAction(state: ScreenState, action: ScreenAction, stamp: ActionTime
       return { ...state, browser: reduceBrowser(state.browser, action.action, state) };
     case 'log':
       return { ...state, log: action.rows };
+    case 'raft-messages':
+      return { ...state, raftMessages: addMessageBatch(state.raftMessages, action.batch, stamp) };
     case 'queues':
       return { ...state, queueListing: action.listing };
     case 'message': {

@@ -8,6 +8,7 @@ import type { LogLine } from '../../health/log-tail.js';
 import type { ProcessState } from '../../supervisor/types.js';
 import { type EditorState, emptyEditor } from '../editor/editor.js';
 import { type BrowserState, initialBrowserState } from './browser-state.js';
+import { NO_RAFT_MESSAGES, type RaftMessages } from './raft-messages.js';
 
 /** Limits on the parts of the state that grow. The oldest items are dropped first. */
 export const SCREEN_LIMITS = {
@@ -306,6 +307,8 @@ export interface ScreenState {
   readonly browser: BrowserState;
   /** The latest Raft log entries of the focused group, while the Raft panel is open. */
   readonly log: readonly Readonly<Record<string, unknown>>[];
+  /** The messages and election timers of the Raft group that the Raft panel last showed. */
+  readonly raftMessages: RaftMessages;
   /** The latest messages between nodes, newest first. Only the simulator reports them. */
   readonly messages: readonly PeerMessageView[];
   /** The rewind state; null in the live view. */
@@ -378,6 +381,7 @@ export function initialScreenState(title: string, readonly: boolean, now: number
     appLines: [],
     browser: initialBrowserState(),
     log: [],
+    raftMessages: NO_RAFT_MESSAGES,
     messages: [],
     past: null,
     nextId: 1,

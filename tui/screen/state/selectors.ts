@@ -63,6 +63,11 @@ export function focusedGroup(state: ScreenState): string {
   return state.followed?.group ?? groupOfQueue(state, DEFAULT_QUEUE);
 }
 
+/** True if the Raft panel is open, and the nodes have been asked for the messages of its Raft group. */
+export function showsRaftMessages(state: ScreenState): boolean {
+  return state.open === 'raft' && state.raftMessages.group !== '' && state.raftMessages.group === focusedGroup(state);
+}
+
 function groupOfQueue(state: ScreenState, queue: string): string {
   const shards = shardCount(state);
   return shards === 0 ? '' : routeQueue(queue, shards).group;

@@ -3,6 +3,7 @@ import { confirmationKeys, readAnswer } from '../state/answers.js';
 import { BROWSER_KEY } from '../state/browser-keys.js';
 import { formatKey, PANEL_KEYS, REWIND_KEY } from '../state/key-bindings.js';
 import type { ScreenState } from '../state/screen-state.js';
+import { showsRaftMessages } from '../state/selectors.js';
 import { drawBox, drawDivider } from './box.js';
 import { type ConsoleRows, consoleRows } from './console-rows.js';
 import { Lines } from './Lines.js';
@@ -86,7 +87,7 @@ function keyHints(state: ScreenState): readonly KeyHint[] {
   );
   const rewindHints: readonly KeyHint[] = [
     ['Up Down', 'events'],
-    ['Left Right', '0.1s'],
+    ['Left Right', showsRaftMessages(state) ? 'messages' : '0.1s'],
     ...(past?.liveState === undefined || open !== null ? [] : [['Esc', 'live view'] as const]),
   ];
   return [

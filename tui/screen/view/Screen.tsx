@@ -10,7 +10,7 @@ import { groupRow } from './group-row.js';
 import { Header } from './Header.js';
 import { Help } from './Help.js';
 import { Lines } from './Lines.js';
-import { computeLayout, type ScreenLayout, WIDE_CARD_WIDTH_MIN, widthAt } from './layout.js';
+import { computeLayout, GROUP_ROWS, type ScreenLayout, WIDE_CARD_WIDTH_MIN, widthAt } from './layout.js';
 import { NodeCard } from './NodeCard.js';
 import { NodeTable } from './NodeTable.js';
 import { describeNode } from './node-display.js';
@@ -58,7 +58,7 @@ export function Screen({ state, theme, hint, commands }: ScreenProps) {
 }
 
 function Nodes({ state, layout, theme }: { state: ScreenState; layout: ScreenLayout; theme: Theme }) {
-  if (layout.nodeRows === 0) return null;
+  if (layout.nodeRows <= GROUP_ROWS) return null;
   const all = sortedNodes(state);
   // If not all nodes fit, those that matter to the displayed group or need attention come first.
   const isRelevant = (node: NodeView) =>

@@ -1,5 +1,6 @@
 /** Divides the terminal's rows and columns among the parts of the screen. */
 
+import { selectNodeLogs } from '../state/raft-logs.js';
 import type { PanelName, ScreenState } from '../state/screen-state.js';
 import { sortedNodes } from '../state/selectors.js';
 import { eventRowsMin } from './event-panel.js';
@@ -53,7 +54,7 @@ const CARD_WIDTH_MIN = 24;
 export const WIDE_CARD_WIDTH_MIN = 36;
 const CARD_ROWS = { wide: 5, narrow: 6 };
 /** The row above the nodes that names the displayed Raft group. */
-const GROUP_ROWS = 1;
+export const GROUP_ROWS = 1;
 /** The minimum width of a panel that is displayed next to another panel, by layout mode. */
 const PANEL_WIDTH_MIN = { cards: 56, lines: 38 };
 /** The console's two borders, its divider and the prompt. */
@@ -63,6 +64,7 @@ const CONSOLE_FRAME_WIDTH = 4;
 const SIDE_PANEL_COLUMNS_MIN = 170;
 /** The rows that remain for the console while a panel is open at full size. */
 const CONSOLE_ROWS_MIN = { cards: 12, lines: 8 };
+const REWOUND_CONSOLE_ROWS = 6;
 const PARTITION_ROWS_MAX = 6;
 /** The rows that describe a partition leave at least this many rows of output. */
 const PARTITION_OUTPUT_ROWS_MIN = 4;
@@ -75,13 +77,15 @@ export function computeLayout(state: ScreenState): ScreenLayout {
   if (!fits(LINES_MODE_SIZE_MIN)) return bareLayout(columns, rows);
   const asCards = fits(CARDS_MODE_SIZE_MIN) && count > 0 && count <= Math.floor(columns / CARD_WIDTH_MIN);
   const mode = asCards ? 'cards' : 'lines';
+  // A small terminal needs the rows for Raft's messages, and the Raft panel has its own row for each replica.
+  const isRaftOnly = !asCards && state.open === 'raft' && selectNodeLogs(state).length === count;
   const nodeCount = asCards ? count : Math.min(count, Math.max(1, Math.floor(rows / 4)));
   const cardRows = columns >= count * WIDE_CARD_WIDTH_MIN ? CARD_ROWS.wide : CARD_ROWS.narrow;
-  const tableRows = nodeCount + (nodeCount < count ? 1 : 0);
+  const tableRows = isRaftOnly ? 0 : nodeCount + (nodeCount < count ? 1 : 0);
   const nodeRows = count === 0 ? 0 : GROUP_ROWS + (asCards ? cardRows : tableRows);
   const sideWidth =
     asCards && state.open !== 'events' && columns >= SIDE_PANEL_COLUMNS_MIN ? Math.floor(columns / 3) : 0;
-  const fullHeight = rows - 1 - nodeRows - CONSOLE_ROWS_MIN[mode];
+  const fullHeight = rows - 1 - nodeRows - (isRaftOnly && state.past ? REWOUND_CONSOLE_ROWS : CONSOLE_ROWS_MIN[mode]);
   const paneRows = state.open === 'logs' ? fullHeight : 0;
   const fitBands = (all: readonly PanelBand[]) => {
     const bands = sideWidth === 0 ? all : all.filter(({ panels: [panel] }) => panel !== PANELS.events);

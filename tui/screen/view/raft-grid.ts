@@ -2,8 +2,9 @@
 import { formatCount } from '../../format/format.js';
 import { fitToWidth } from '../../terminal/cells.js';
 import { type NodeLog, termAt } from '../state/raft-logs.js';
-import type { ScreenState } from '../state/screen-state.js';
-import { isLive } from '../state/selectors.js';
+import { findLastMessage } from '../state/raft-messages.js';
+import type { ReplicaView, ScreenState } from '../state/screen-state.js';
+import { focusedGroup, isLive, showsRaftMessages } from '../state/selectors.js';
 import { OLDER_REPORT_TEXT } from './group-row.js';
 import { describeNode } from './node-display.js';
 import { dim, fadeRow, fitRow, LAST_KNOWN_MARK, rowWidth, type ScreenRow, span, type TextSpan } from './row.js';
@@ -52,7 +53,12 @@ export function raftGridRows(state: ScreenState, logs: readonly NodeLog[], width
     const figures = [...entries, span(' '), ...(commits?.[row] ?? [])];
     if (isStale) return [...label, divider, ...fadeRow(figures), LAST_KNOWN_MARK];
     const olderNote = span(showsVotes ? ` ${OLDER_REPORT_TEXT}` : SHORT_NOTE, { tone: 'warn' });
-    return [...label, divider, ...figures, ...(olderPart === null ? (showsVotes && votes[row]) || [] : [olderNote])];
+    return [
+      ...label,
+      divider,
+      ...figures,
+      ...(olderPart === null && findNewerRole(state, log) === null ? (showsVotes && votes[row]) || [] : [olderNote]),
+    ];
   });
   return [header, ...rows];
 }
@@ -66,8 +72,20 @@ function alignColumns(table: readonly (readonly ScreenRow[])[], theme: Theme): S
   });
 }
 
+/** A whole election can pass between two status reports, so a rewind takes the role and term from a newer message. */
+function findNewerRole(state: ScreenState, { node, replica }: NodeLog): Pick<ReplicaView, 'role' | 'term'> | null {
+  if (state.past === null || !showsRaftMessages(state)) return null;
+  const message = findLastMessage(state.raftMessages, node.id, state.now);
+  if (message === undefined || (message.at <= (node.heard ?? 0) && message.ownTerm <= replica.term)) return null;
+  const { role, ownTerm: term } = message;
+  return role === replica.role && term === replica.term ? null : { role, term };
+}
+
 /** Returns a node's name, role, term and commit index. */
-function describeLog(state: ScreenState, { node, replica }: NodeLog, theme: Theme): ScreenRow[] {
+function describeLog(state: ScreenState, log: NodeLog, theme: Theme): ScreenRow[] {
+  const newer = findNewerRole(state, log);
+  const replica = { ...log.replica, ...newer };
+  const node = newer ? { ...log.node, groups: { ...log.node.groups, [focusedGroup(state)]: replica } } : log.node;
   const { glyph, label, tone } = describeNode(state, node, theme);
   return [
     [span(node.id, { bold: true })],

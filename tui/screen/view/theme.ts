@@ -26,6 +26,7 @@ const UNICODE_GLYPHS = {
   dot: '·',
   more: '…',
   pick: '▸',
+  arrow: '→',
   bar: '━',
   barRest: '╌',
   /** Sparkline bars, from lowest to highest. */
@@ -54,6 +55,7 @@ const ASCII_GLYPHS: Glyphs = {
   dot: '-',
   more: '~',
   pick: '>',
+  arrow: '>',
   bar: '=',
   barRest: '-',
   spark: ['.', '.', ':', ':', '|', '|', '#', '#'],

@@ -5,6 +5,7 @@ import type { CommandContext } from '../../connection/command-call.js';
 import { entriesOf } from '../../screen/raft-log-poller.js';
 import type { TimedAction } from '../../screen/recording/action-codec.js';
 import { buildRecording, type Recording } from '../../screen/recording/recording.js';
+import type { MessageBatch } from '../../screen/state/raft-messages.js';
 import type { RecordedAction } from '../../screen/state/reducer.js';
 import { createEvent } from '../../screen/state/screen-state.js';
 import type { Supervisor } from '../../supervisor/types.js';
@@ -40,6 +41,8 @@ export class DrillRecorder {
     this.#startedAt = performance.now();
     this.#record({ kind: 'event', event: createEvent('process', 'drill started') });
   };
+
+  readonly recordRaftMessages = (batch: MessageBatch): void => this.#record({ kind: 'raft-messages', batch });
 
   recordStep(line: string, isFailed: boolean): void {
     this.#record({ kind: 'event', event: createEvent(isFailed ? 'warn' : 'process', `drill step: ${line}`) });

@@ -8,6 +8,7 @@ import { createRealEnvironment } from '../../../../node/process/startup/real-env
 import { AdminHandler } from '../../../../node/requests/admin.js';
 import type { Fault } from '../../../../protocol/schema/node-state.js';
 import { RecordingClient } from '../../../support/node/groups-fixture.js';
+import { stub } from '../../../support/stub.js';
 import { until } from '../../../support/until.js';
 
 const ADDRESS_BY_MEMBER = new Map([
@@ -48,6 +49,7 @@ describe('fault injection', () => {
       handleInvitation: () => {},
       handleCertificate: () => {},
       reportQuorum: () => ({ contacts: [], views: [] }),
+      readMessages: () => stub(),
       handleBackup: () => {},
       handleAdvance: () => {},
       pruneTokens: () => {},

@@ -6,6 +6,7 @@ import { AdminHandler } from '../../../../node/requests/admin.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { GroupsFixture, RecordingClient } from '../../../support/node/groups-fixture.js';
 import { commandEnvelope } from '../../../support/services/test-replica.js';
+import { stub } from '../../../support/stub.js';
 
 interface ListedLogEntry {
   readonly index: number;
@@ -48,6 +49,7 @@ describe('admin requests', () => {
       handleInvitation: () => {},
       handleCertificate: () => {},
       reportQuorum: () => ({ contacts: [], views: [] }),
+      readMessages: () => stub(),
       handleBackup: () => {},
       handleAdvance: () => {},
       pruneTokens: () => {},
