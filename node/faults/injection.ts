@@ -20,7 +20,17 @@ const INJECTED_DELAY_MS_MAX = 600_000;
 /** A proxy holds a request for only a second after its client has given up, so only recent IDs can arrive again. */
 const REQUEST_IDS_MAX = 256;
 
-export const FAULT_COMMANDS = ['partition', 'slow', 'lose', 'fill', 'throw', 'heal', 'faults', 'flip'] as const;
+export const FAULT_COMMANDS = [
+  'partition',
+  'slow',
+  'lose',
+  'fill',
+  'throw',
+  'timeout',
+  'heal',
+  'faults',
+  'flip',
+] as const;
 export type FaultCommand = (typeof FAULT_COMMANDS)[number];
 
 export function isFaultCommand(command: string): command is FaultCommand {
@@ -98,7 +108,12 @@ export class FaultInjection {
   }
 
   /** Responds with `{faults}` or the flipped byte. @throws ConcordError or FieldError, before changing anything */
-  runAdminRequest(command: FaultCommand, argument: FaultArgument, respond: FaultResponseCallback): void {
+  runAdminRequest(
+    command: FaultCommand,
+    argument: FaultArgument,
+    forceTimeout: (group: string) => void,
+    respond: FaultResponseCallback,
+  ): void {
     if (command === 'flip') {
       this.#injectBitFlip(argument, respond);
       return;
@@ -106,14 +121,15 @@ export class FaultInjection {
     const client = argument['client'] == null ? null : readField('client', text(LIMITS.name_length_max), argument);
     const id = argument['request_id'] == null ? null : readField('request_id', text(LIMITS.name_length_max), argument);
     if (id === null || !this.#appliedRequestIds.includes(id)) {
-      this.#apply(command, argument, client);
+      if (command === 'timeout') forceTimeout(readField('group', text(LIMITS.group_length_max), argument));
+      else this.#apply(command, argument, client);
       if (id !== null && this.#appliedRequestIds.push(id) > REQUEST_IDS_MAX) this.#appliedRequestIds.shift();
     }
     const connection = client === null ? {} : { connected: this.links.clients.isConnected(client) };
     respond(null, { faults: this.activeFaults(), ...connection });
   }
 
-  #apply(command: Exclude<FaultCommand, 'flip'>, argument: FaultArgument, client: string | null): void {
+  #apply(command: Exclude<FaultCommand, 'flip' | 'timeout'>, argument: FaultArgument, client: string | null): void {
     switch (command) {
       case 'partition':
         if (client === null) this.#partition(argument);

@@ -1,6 +1,6 @@
 /** Leader election (Raft paper 5.2, 5.4.1). PreVote (thesis 9.6) keeps a returning node from deposing a leader. */
 import { isHardStateDurable, sendWhenDurable } from './durability.js';
-import type { VoteRefusal } from './history.js';
+import type { TimeoutObstacle, VoteRefusal } from './history.js';
 import { becomeLeader } from './leadership.js';
 import { isVoter, tallyVotes } from './quorum.js';
 import {
@@ -44,6 +44,20 @@ export function campaign(s: RaftState): void {
   // A replica's pre-vote for itself counts immediately. Its real vote counts only once it is durable.
   s.votes.set(s.self, true);
   advanceIfWon(s);
+}
+
+/** Fires the election timer now, as an injected fault. The usual rules then decide the election. */
+export function forceElectionTimeout(s: RaftState): void {
+  const term = s.term + 1;
+  const obstacle = findTimeoutObstacle(s);
+  if (obstacle === null) campaign(s);
+  s.history.onTimeoutForced(term, obstacle);
+}
+
+function findTimeoutObstacle(s: RaftState): TimeoutObstacle | null {
+  if (s.role === 'leader') return 'leader';
+  if (!canCampaign(s)) return s.repair === null ? 'learner' : 'repairing';
+  return s.vote !== '' && !isHardStateDurable(s) ? 'voting' : null;
 }
 
 /** Campaigns at the leader's request. The replica skips PreVote, and voters do not protect the current leader. */
@@ -159,6 +173,7 @@ function refusalOf(
 }
 
 export function onVoteReply(s: RaftState, from: NodeId, reply: VoteReply): void {
+  if (reply.pre) s.history.onPreVoteReply(from);
   if (reply.pre && !reply.granted) s.preVoteRefusedAt.set(from, s.now);
   if (!reply.granted && reply.term > s.term) {
     const wasCampaigning = isCampaigning(s);

@@ -6,7 +6,14 @@
 
 import { onDataFromPeer, onDataReachingPeer } from './congestion.js';
 import { hasUnsavedChanges, onWriteDurable, rewriteUnapplied, takeWrite } from './durability.js';
-import { campaign, campaignAsTransferTarget, onVoteDurable, onVoteReply, onVoteRequest } from './election.js';
+import {
+  campaign,
+  campaignAsTransferTarget,
+  forceElectionTimeout,
+  onVoteDurable,
+  onVoteReply,
+  onVoteRequest,
+} from './election.js';
 import type { EntryBatch } from './entry-batch.js';
 import { acknowledgeEntries, onAppend } from './follower.js';
 import { heartbeatFor, onHeartbeat, onHeartbeatReply } from './heartbeat.js';
@@ -186,6 +193,10 @@ export class RaftGroup {
   /** Returns the connected, responsive voter with the longest durable log, or '' if there is none. */
   bestTransferTarget(now: number, isEligible?: (id: NodeId) => boolean): NodeId {
     return bestTransferTarget(this.#stateAt(now), isEligible);
+  }
+
+  forceElectionTimeout(now: number): void {
+    forceElectionTimeout(this.#beginEvent(now));
   }
 
   /** Steps down as leader, for example because the node's disk is full. */

@@ -14,6 +14,16 @@ export interface Campaign {
   readonly voters: readonly NodeId[];
   readonly votes: readonly NodeId[];
   readonly won: boolean;
+  readonly forced?: true;
+}
+
+export type TimeoutObstacle = 'leader' | 'learner' | 'repairing' | 'voting';
+
+export interface ForcedTimeout {
+  readonly count: number;
+  readonly term: number;
+  readonly obstacle: TimeoutObstacle | null;
+  readonly answered: readonly NodeId[];
 }
 
 export interface Ballot {
@@ -30,6 +40,7 @@ export interface RaftHistoryView {
   readonly ballots: readonly Ballot[];
   readonly step_down: { readonly term: number; readonly reason: string } | null;
   readonly discarded: { readonly first: number; readonly last: number; readonly term: number } | null;
+  readonly forced_timeout?: ForcedTimeout;
 }
 
 export class RaftHistory {
@@ -57,8 +68,25 @@ export class RaftHistory {
     this.#update({ pre_vote: this.#campaignFor(term, configuration) });
   }
 
+  /** Called after the pre-vote round for `term` has begun, unless `obstacle` has prevented it. */
+  onTimeoutForced(term: number, obstacle: TimeoutObstacle | null): void {
+    const { pre_vote, forced_timeout } = this.#view;
+    this.#update({ forced_timeout: { count: (forced_timeout?.count ?? 0) + 1, term, obstacle, answered: [] } });
+    if (obstacle === null && pre_vote !== null) this.#update({ pre_vote: { ...pre_vote, forced: true } });
+  }
+
+  onPreVoteReply(voter: NodeId): void {
+    const forced = this.#view.forced_timeout;
+    if (forced?.answered.includes(voter) === false)
+      this.#update({ forced_timeout: { ...forced, answered: [...forced.answered, voter] } });
+  }
+
   onCandidacy(term: number, configuration: Configuration): void {
-    this.#update({ campaign: this.#campaignFor(term, configuration), pre_vote: null });
+    const forced = this.#view.pre_vote?.forced;
+    this.#update({
+      campaign: { ...this.#campaignFor(term, configuration), ...(forced && { forced }) },
+      pre_vote: null,
+    });
     this.#cause = 'retry';
   }
 

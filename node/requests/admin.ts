@@ -217,7 +217,11 @@ export class AdminHandler {
     const { faults, self } = this.#host;
     if (faults === undefined)
       throw new ConcordError('FAULTS_OFF', `${self} was started without --faults`, { details: { node: self } });
-    faults.runAdminRequest(command, argument, (error, value) => {
+    const forceTimeout = (group: string) => {
+      requireReplica(this.#host, group).raft.forceElectionTimeout(this.#host.now());
+      this.#host.wake();
+    };
+    faults.runAdminRequest(command, argument, forceTimeout, (error, value) => {
       respond(error, value);
       this.#host.onFaultsChanged?.(command);
     });

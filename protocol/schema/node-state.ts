@@ -69,6 +69,23 @@ export interface ReplicaHistory {
   readonly step_down: StepDown | null;
   /** The last uncommitted entries of the replica that a leader has overwritten, or null. */
   readonly discarded: DiscardedEntries | null;
+  /** The last time that the fault `timeout` ended the replica's election timeout. Absent if it never has. */
+  readonly forced_timeout?: ForcedTimeout;
+}
+
+/** An election timeout that the fault `timeout` has ended. */
+export interface ForcedTimeout {
+  /** The number of the replica's forced timeouts since its node started, including this one. */
+  readonly count: number;
+  /** The term that the replica would lead: one more than its term at that time. */
+  readonly term: number;
+  /**
+   * Null if a pre-vote round began. Otherwise the replica was the `leader`, was a `learner`, was `repairing` its data, or
+   * was `voting`: its last vote was not yet on disk.
+   */
+  readonly obstacle: 'leader' | 'learner' | 'repairing' | 'voting' | null;
+  /** The voters that have answered a pre-vote request of the replica since then. */
+  readonly answered: readonly string[];
 }
 
 /** The point in a replica's log from which its entries have one term. */
@@ -115,6 +132,8 @@ export interface Campaign {
   readonly votes: readonly string[];
   /** True if the replica was elected. */
   readonly won: boolean;
+  /** Present if the fault `timeout` started the campaign. `cause` then does not apply. */
+  readonly forced?: true;
 }
 
 /** A replica's answer to a vote request. */

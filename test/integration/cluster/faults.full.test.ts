@@ -58,7 +58,7 @@ describe('fault injection', function () {
 
   it('is rejected with FAULTS_OFF unless the node was started with --faults', async () => {
     await startCluster({ flags: [], nodes: 1 });
-    for (const command of ['partition', 'slow', 'lose', 'fill', 'heal', 'faults', 'flip']) {
+    for (const command of ['partition', 'slow', 'lose', 'fill', 'timeout', 'heal', 'faults', 'flip']) {
       const error = await sendFault('n1', command, { peers: ['n2'], way: 'both' }).catch((thrown: unknown) => thrown);
       expect(error).to.be.instanceOf(ConcordError).and.include({ code: 'FAULTS_OFF', definite: true });
     }

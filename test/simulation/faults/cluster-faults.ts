@@ -5,6 +5,7 @@ import type { DiskOperation } from '../environment/disk-faults.js';
 import { CACHE_FAULTS } from './cache-faults.js';
 import { CLIENT_FAULTS } from './client-faults.js';
 import { SKEW_FAULTS, SKIP_FAULTS, WALL_CLOCK_FAULTS } from './clock-faults.js';
+import { ELECTION_FAULTS } from './election-faults.js';
 import {
   blockLinks,
   type FaultInjector,
@@ -292,6 +293,7 @@ export const CLUSTER_FAULTS = {
   ...UPGRADE_FAULTS,
   ...SLOW_NODE_FAULTS,
   ...SKIP_FAULTS,
+  ...ELECTION_FAULTS,
 };
 
 export type FaultName = keyof typeof CLUSTER_FAULTS;

@@ -3,6 +3,7 @@
 import { expect } from 'chai';
 import { SKIP_FAULTS } from '../faults/clock-faults.js';
 import { CLUSTER_FAULTS, type FaultName } from '../faults/cluster-faults.js';
+import { ELECTION_FAULTS } from '../faults/election-faults.js';
 import { SLOW_NODE_FAULTS } from '../faults/slow-node-faults.js';
 import { DISCARD_FAULTS } from '../faults/storage-faults.js';
 import { UPGRADE_FAULTS } from '../faults/upgrade-faults.js';
@@ -14,9 +15,10 @@ const CANDIDATE_SEEDS = 3000;
 const RUNS_MAX = 30;
 const SCHEDULED_FAULTS_MAX = 12;
 
-/** The tests of `small-disks`, `web-cache`, `slow-nodes` and time skips cover the faults that only they have. */
+/** The tests of `small-disks`, `web-cache`, `slow-nodes`, time skips and forced timeouts cover the faults that only they have. */
 const FAULT_NAMES = Object.keys(CLUSTER_FAULTS).filter(
-  (name) => !(name in DISCARD_FAULTS || name in UPGRADE_FAULTS || name in SLOW_NODE_FAULTS || name in SKIP_FAULTS),
+  (name) =>
+    ![DISCARD_FAULTS, UPGRADE_FAULTS, SLOW_NODE_FAULTS, SKIP_FAULTS, ELECTION_FAULTS].some((faults) => name in faults),
 ) as FaultName[];
 
 const findMissingFaults = (outcomes: readonly SeedOutcome[]) =>

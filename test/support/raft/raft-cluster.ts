@@ -133,6 +133,11 @@ export class RaftCluster extends RaftSimulation {
     return started;
   }
 
+  forceElectionTimeout(id: NodeId, group = GROUP): void {
+    this.group(id, group).forceElectionTimeout(this.now);
+    this.runIteration(this.machine(id));
+  }
+
   /** Sets the target membership of `group` on every running node. */
   setTarget(target: Members, group = GROUP): void {
     this.voters_min = Math.min(this.voters_min, target.voters.length);

@@ -147,7 +147,12 @@ export class FakeDrillCluster implements DrillCluster {
 
   #request(id: string, name: FaultCommand, argument: object): unknown {
     const { faults } = this.#nodes.get(id) as FakeNode;
-    faults.runAdminRequest(name, { ...argument }, () => {});
+    faults.runAdminRequest(
+      name,
+      { ...argument },
+      () => {},
+      () => {},
+    );
     return { faults: faults.activeFaults() };
   }
 

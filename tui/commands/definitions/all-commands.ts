@@ -17,6 +17,7 @@ import { INTEGRITY_COMMANDS } from './cluster/integrity.js';
 import { NODE_COMMANDS } from './cluster/nodes.js';
 import { REPLICAS_COMMANDS } from './cluster/replicas.js';
 import { TAIL_COMMANDS } from './cluster/tail.js';
+import { TIMEOUT_COMMANDS } from './cluster/timeout.js';
 import { TRACE_COMMANDS } from './cluster/trace.js';
 import { USER_COMMANDS } from './cluster/users.js';
 import { FILE_REPAIR_COMMANDS } from './files/file-repair.js';
@@ -70,6 +71,7 @@ export const CLI_COMMANDS = {
   ...NODE_COMMANDS,
   ...TAIL_COMMANDS,
   ...FAULT_COMMANDS,
+  ...TIMEOUT_COMMANDS,
   ...ADVANCE_COMMANDS,
   ...BATCH_COMMANDS,
   ...SCREEN_COMMANDS,

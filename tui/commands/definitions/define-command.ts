@@ -46,6 +46,8 @@ export interface CommandDefinition<A extends readonly ArgumentSpec[], F extends 
   readonly cacheStatePattern?: RegExp;
   /** The command changes only what the TUI displays or selects, so it does not wait for a running command. */
   readonly changesOnlyView?: true;
+  /** If true, `run` gets all nodes of the command in `node` and `nodes`, instead of being called for each. */
+  readonly takesNodesTogether?: true;
   /** The command can block. If it is cancelled, anything granted to it is released, so it has no effect. */
   readonly canBlock?: true;
   /**

@@ -12,7 +12,7 @@ export type NodeWord = keyof typeof NODE_WORDS;
 
 const COMMANDS_FOR_ALL_NODES: readonly CommandName[] = [
   ...(['start', 'stop', 'kill', 'restart', 'pause', 'resume'] as const),
-  ...(['slow', 'lose', 'fill', 'throw', 'heal', 'faults', 'compact', 'tail'] as const),
+  ...(['slow', 'lose', 'fill', 'throw', 'timeout', 'heal', 'faults', 'compact', 'tail'] as const),
 ];
 
 export function isNodeWord(name: string): name is NodeWord {

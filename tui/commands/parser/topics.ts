@@ -161,7 +161,7 @@ export const HELP_TOPICS: readonly HelpTopic[] = [
   {
     name: 'failures',
     title: 'Fault injection',
-    commands: ['partition', 'slow', 'lose', 'fill', 'throw', 'rot', 'faults', 'heal', 'drill'],
+    commands: ['partition', 'slow', 'lose', 'fill', 'throw', 'timeout', 'rot', 'faults', 'heal', 'drill'],
   },
   { name: 'scripts', title: 'Scripts and benchmarks', commands: ['exec', 'run', 'bench'] },
   {

@@ -32,6 +32,8 @@ export async function runOnSeveralNodes(command: ParsedCommand, call: CommandCal
   if (listed === undefined && definition.arguments.some(({ kind, optional }) => kind === 'node' && optional))
     return run();
   const ids = await (listed === undefined ? listTargets(command, call) : selectTargets(command, listed, call));
+  if (definition.takesNodesTogether)
+    return definition.run({ arguments: { node: ids[0], nodes: ids.slice(1) }, flags }, call);
   const outcomes = new Map<string, CommandOutcome>();
   const runOn = async (id: string) => {
     outcomes.set(id, await run(id));

@@ -1,11 +1,12 @@
 /** Derives the sentences of a node's pane by comparing two consecutive views of that node. Pure. */
-import type { Ballot, Campaign, ReplicaHistory } from '../../../protocol/schema/node-state.js';
+import type { Ballot, Campaign, ForcedTimeout, ReplicaHistory } from '../../../protocol/schema/node-state.js';
 import { translateStepDown } from '../../../protocol/wire/released-texts.js';
 import type { Tone } from '../../format/tone.js';
+import { OBSTACLE_TEXTS, REFUSAL_TEXTS } from '../../health/election-text.js';
 import { describeFaults } from '../../health/fault-text.js';
 import { formatList } from '../../syntax/names.js';
 import { nodeEvents } from './event-log.js';
-import { formatEntries, REFUSAL_TEXTS } from './raft-story.js';
+import { formatEntries } from './raft-story.js';
 import type { NodeSentence, NodeView, ReplicaView } from './screen-state.js';
 
 /** The steps of a term, in the order in which one causes the next. */
@@ -126,6 +127,7 @@ function describeReplica(id: string, old: ReplicaReport, report: ReplicaReport):
     ...describeHistory(id, old.history, history),
     ...(isFollowing(id, replica) || history === undefined ? describeRole(id, old.replica, report) : []),
     ...describeVoters(old.replica, replica),
+    ...describeReturnToLeader(old, report),
   ].sort((a, b) => a.rank - b.rank);
 }
 
@@ -137,7 +139,7 @@ function describeHistory(
 ): GroupSentence[] {
   if (history === undefined || history === old) return [];
   const { pre_vote, campaign, ballots, step_down, discarded } = history;
-  const sentences: GroupSentence[] = [];
+  const sentences = describeForcedTimeout(old?.forced_timeout, history.forced_timeout);
   const isNewCampaign = campaign !== null && campaign.term !== old?.campaign?.term;
   if (isNewCampaign) {
     if (old?.pre_vote?.term !== campaign.term) sentences.push(...describeCause(campaign));
@@ -160,8 +162,18 @@ function describeHistory(
   return sentences;
 }
 
+function describeForcedTimeout(old: ForcedTimeout | undefined, forced: ForcedTimeout | undefined): GroupSentence[] {
+  if (forced === undefined || forced.count === old?.count) return [];
+  const text =
+    forced.obstacle === null
+      ? 'its timeout was forced'
+      : `ignored a forced timeout: ${OBSTACLE_TEXTS[forced.obstacle]}`;
+  return [termSentence(forced.term, 'pre-vote', text, 'warn')];
+}
+
 /** The other causes of a campaign already have a sentence, such as `lost contact with n2`. */
-function describeCause({ term, cause, previous_leader }: Campaign): GroupSentence[] {
+function describeCause({ term, cause, previous_leader, forced }: Campaign): GroupSentence[] {
+  if (forced) return [];
   if (cause === 'timeout') return [termSentence(term, 'pre-vote', `no heartbeats from ${previous_leader}`, 'warn')];
   if (cause === 'transfer') return [termSentence(term, 'pre-vote', `${previous_leader} asks it to take over`)];
   return cause === 'retry' ? [termSentence(term, 'pre-vote', 'its campaign elected no leader', 'warn')] : [];
@@ -198,6 +210,14 @@ function describeRole(id: string, old: ReplicaView | undefined, { replica, histo
   if (isSame && old.role === role) return [];
   if (role === 'leader') return [describeWin(id, term, history?.campaign)];
   return role === 'candidate' ? [termSentence(term, 'campaign', `campaigns for term ${term}`, 'warn')] : [];
+}
+
+/** A refused pre-vote changes neither term nor leader, so the pane would otherwise not say how the attempt has ended. */
+function describeReturnToLeader(old: ReplicaReport, { replica, history }: ReplicaReport): GroupSentence[] {
+  const forced = history?.forced_timeout;
+  if (forced?.obstacle !== null || replica?.term !== forced.term - 1 || replica.leader === '') return [];
+  if (forced.count === old.history?.forced_timeout?.count) return [];
+  return [termSentence(forced.term, 'follow', `lost the pre-vote: ${replica.leader} still leads`)];
 }
 
 function describeVoters(old: ReplicaView | undefined, { term, voters }: ReplicaView): GroupSentence[] {

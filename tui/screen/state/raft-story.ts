@@ -1,7 +1,7 @@
 /** Explains the nodes' logs and the last election of a Raft group in sentences, in the Raft paper's terms. Pure. */
-import type { Ballot, Campaign } from '../../../protocol/schema/node-state.js';
+import type { Campaign } from '../../../protocol/schema/node-state.js';
 import { formatCount } from '../../format/format.js';
-import { formatList } from '../../syntax/names.js';
+import { describeVotes, explainForcedTimeout } from '../../health/election-text.js';
 import { selectModel } from './group-summaries.js';
 import { findNewestLeader, type NodeLog } from './raft-logs.js';
 import type { ScreenState } from './screen-state.js';
@@ -22,14 +22,6 @@ const CAUSE_TEXTS: Readonly<Record<Campaign['cause'], (previousLeader: string) =
   start: () => 'it found no leader after its start',
 };
 
-export const REFUSAL_TEXTS: Readonly<Record<NonNullable<Ballot['refusal']>, string>> = {
-  leader: 'still has a leader',
-  term: 'is in a later term',
-  voted: 'voted for another',
-  log: 'has a newer log',
-  repairing: 'is repairing its data',
-};
-
 /** Returns what happens to uncommitted entries, then the last election, and then any attempts to start the next. */
 export function tellRaftStory(state: ScreenState, logs: readonly NodeLog[]): Sentence[] {
   const term = Math.max(0, ...logs.map(({ replica }) => replica.term));
@@ -40,6 +32,7 @@ export function tellRaftStory(state: ScreenState, logs: readonly NodeLog[]): Sen
     ...logs.flatMap((log) => describeDiscardedEntries(log, term)).map(warn),
     ...describeElection(logs, term).map(inform),
     ...logs.flatMap((log) => describeLeaderless(state, log, logs)).map(inform),
+    ...logs.flatMap((log) => describeFailedTimeout(log, logs)).map(inform),
   ];
 }
 
@@ -79,10 +72,10 @@ function describeElection(logs: readonly NodeLog[], term: number): string[] {
   // A failover is often followed by a transfer that balances the leaders, which must not hide the failover.
   const failover = campaigns.every(({ cause }) => cause === 'transfer') ? findCampaigns(logs, term - 1) : [];
   return [...failover.filter(({ won, cause }) => won && cause !== 'transfer'), ...campaigns].flatMap((campaign) => {
-    const { id, cause, previous_leader, won } = campaign;
+    const { id, cause, previous_leader, won, forced } = campaign;
     const outcome = won || id === leader ? `${id} won` : isDecided ? `${id} lost` : 'No majority yet';
     return [
-      `Term ${campaign.term}: ${id} campaigned because ${CAUSE_TEXTS[cause](previous_leader)}.`,
+      `Term ${campaign.term}: ${id} campaigned because ${forced ? 'its timeout was forced' : CAUSE_TEXTS[cause](previous_leader)}.`,
       `${outcome}: ${describeVotes(logs, id, campaign, false)}.`,
     ];
   });
@@ -102,42 +95,24 @@ function describeLeaderless(
   logs: readonly NodeLog[],
 ): string[] {
   if (history === undefined || replica.leader !== '' || !isLive(state, node)) return [];
-  const { step_down, pre_vote } = history;
+  const { step_down, pre_vote, forced_timeout } = history;
+  const answers = pre_vote?.forced && forced_timeout && { answered: forced_timeout.answered };
   return [
     ...(step_down?.term === replica.term
       ? [`${node.id} stepped down as leader of term ${replica.term}: ${step_down.reason}.`]
       : []),
     ...(pre_vote !== null && replica.role === 'precandidate'
       ? [
-          `${node.id} asks if it could win term ${pre_vote.term} (pre-vote): ${describeVotes(logs, node.id, pre_vote, true)}.`,
+          `${node.id} asks if it could win term ${pre_vote.term} (pre-vote): ${describeVotes(logs, node.id, { ...pre_vote, ...answers }, true)}.`,
         ]
       : []),
   ];
 }
 
-/** Lists the voters by their answer to a candidate, as in `n1 and n3 voted for it; n2 did not answer`. */
-function describeVotes(
-  logs: readonly NodeLog[],
-  candidate: string,
-  { term, voters, votes }: Campaign,
-  pre: boolean,
-): string {
-  const granted = pre ? 'agreed' : 'voted for it';
-  const votersByAnswer = new Map<string, string[]>([[granted, pre ? [] : [candidate]]]);
-  for (const id of voters) {
-    if (id === candidate) continue;
-    const { history, replica } = logs.find(({ node }) => node.id === id) ?? {};
-    const ballot = history?.ballots.find(
-      (item) => item.candidate === candidate && item.term === term && item.pre === pre,
-    );
-    // A voter that has restarted has forgotten its ballots, and one that has left the group reports none.
-    const hasVoted = votes.includes(id) || (!pre && replica?.term === term && history?.vote === candidate);
-    const refusal = ballot?.refusal == null ? 'did not answer' : `refused (${REFUSAL_TEXTS[ballot.refusal]})`;
-    const answer = hasVoted || ballot?.refusal === null ? granted : refusal;
-    votersByAnswer.set(answer, [...(votersByAnswer.get(answer) ?? []), id]);
-  }
-  return [...votersByAnswer]
-    .filter(([, ids]) => ids.length > 0)
-    .map(([answer, ids]) => `${formatList(ids)} ${answer}`)
-    .join('; ');
+/** Describes a forced timeout after which the replica has a leader in the same term, as if nothing had happened. */
+function describeFailedTimeout(log: NodeLog, logs: readonly NodeLog[]): string[] {
+  const { replica, history } = log;
+  if (history?.forced_timeout?.term !== replica.term + 1) return [];
+  if (replica.leader === '' && history.forced_timeout.obstacle === null) return [];
+  return [`After a forced timeout, ${explainForcedTimeout(log, logs)?.reason}.`];
 }

@@ -58,7 +58,7 @@ export class NodeWords {
       idsByWord.set(word, ids);
       commands = commands.flatMap((each) => ids.map((id) => mapNodes(each, (node) => (node === word ? id : node))));
     }
-    return { commands: commands.flatMap(splitByNode), idsByWord };
+    return { commands: isFault(command) || isRepair(command) ? commands.flatMap(splitByNode) : commands, idsByWord };
   }
 
   /** Call after the command has succeeded, so that `start leader` finds the node that `kill leader` has killed. */

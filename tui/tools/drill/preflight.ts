@@ -23,7 +23,7 @@ const CAPTURED_SAMPLES: readonly unknown[] = [CAPTURED, '1s', '1%'];
 const CHECKED_REPETITIONS_MAX = 2 * LOCAL_NODES_MAX;
 
 const NEEDS_SUPERVISOR: readonly CommandName[] = ['kill', 'stop', 'restart', 'pause', 'add'];
-const NEEDS_FAULT_INJECTION: readonly CommandName[] = ['partition', 'slow', 'lose', 'fill', 'throw', 'rot'];
+const NEEDS_FAULT_INJECTION: readonly CommandName[] = ['partition', 'slow', 'lose', 'fill', 'throw', 'timeout', 'rot'];
 /** What these commands prove depends on the number of nodes that remain. */
 const TAKES_NODE_OUT: readonly CommandName[] = ['kill', 'stop', 'restart', 'pause', 'partition', 'fill', 'remove'];
 
@@ -79,7 +79,8 @@ function planCommands(steps: readonly BatchStep[], client: BatchClient, repetiti
     const times = Math.min(step.repeat?.times ?? repetitions, CHECKED_REPETITIONS_MAX);
     if (step.kind === 'do') return planCommands(step.steps, client, times);
     const first = parseStep(step, client, 1);
-    if (first === null || !(isFault(first) || isRepair(first) || ['rot', 'transfer'].includes(first.word))) return [];
+    if (first === null || !(isFault(first) || isRepair(first) || ['rot', 'timeout', 'transfer'].includes(first.word)))
+      return [];
     return Array.from({ length: times }, (_, i) => ({ step, command: parseStep(step, client, i + 1) ?? first }));
   });
 }
@@ -94,7 +95,7 @@ function parseStep(step: RunStep, { variables }: BatchClient, repetition: number
 }
 
 function findObstacle(command: ParsedCommand, setting: DrillSetting): string | null {
-  if (!isFault(command) && command.word !== 'rot') return findUnknownNode(command, setting);
+  if (!isFault(command) && !NEEDS_FAULT_INJECTION.includes(command.word)) return findUnknownNode(command, setting);
   return (
     findMissingCapability(command, setting) ??
     findUnknownNode(command, setting) ??

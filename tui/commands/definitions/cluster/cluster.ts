@@ -30,16 +30,10 @@ import { listSessions } from './list-sessions.js';
 import { LOG_ROWS_FORMAT, type LogRow, toDisplayedLogRow } from './log-rows.js';
 import { addNode, describeForcedRemoval, removeNode } from './members.js';
 import { buildMetricTable, fetchMetrics } from './metric-table.js';
-import { NODE_ARGUMENT } from './node-arguments.js';
+import { GROUP_FLAG, NODE_ARGUMENT } from './node-arguments.js';
 import { describeLeaderlessCopy } from './quorum-hint.js';
 import { formatAvoidedColumn, omitEmptyZones, type StatusSummaryInput, summarizeStatus } from './status-summary.js';
 import { formatToleranceLines } from './tolerance-text.js';
-
-const GROUP_FLAG = {
-  name: 'group',
-  kind: 'group',
-  help: 'the Raft group: `c` (the coordination group) or a shard such as `s0` (default: the displayed group; see `focus`)',
-} as const;
 
 const NEWEST_ENTRIES_DEFAULT = 20;
 

@@ -333,7 +333,7 @@ async function partitionClient(client: string, call: CommandCall): Promise<Comma
   return { result: await sendFaultRequests('partition', requests, status, call) };
 }
 
-async function injectFault(
+export async function injectFault(
   command: string,
   targets: readonly string[],
   call: CommandCall,

@@ -60,6 +60,7 @@ describe('CLI fault injection commands', () => {
       slow: injectFault,
       lose: injectFault,
       fill: injectFault,
+      timeout: injectFault,
       heal: healed,
       faults: ({ options }: RecordedRequest) => ({ faults: [], connected: connectedByNode[options?.node ?? ''] }),
     });
@@ -102,6 +103,14 @@ describe('CLI fault injection commands', () => {
       .map(({ argument }) => (argument as { request_id: string }).request_id);
     expect(first).to.be.a('string').and.equal(repeated);
     expect(second).to.be.a('string').and.not.equal(first);
+  });
+
+  it('ends the election timeouts of all named nodes in one Raft group, and needs fault injection on each', async () => {
+    const requests = (...ids: string[]) => ids.map((id) => [id, 'timeout', { group: 'c' }]);
+    expect(await sentRequests('timeout n2 n3 --group c --timeout 1ms')).to.deep.equal(requests('n2', 'n3'));
+    expect(await sentRequests('timeout all --group c --timeout 1ms')).to.deep.equal(requests('n1', 'n2', 'n3'));
+    activeFaults['n3'] = null;
+    expect(await rejectionOf('timeout n2 n3')).to.equal('FAULTS_OFF: n3 was started without --faults');
   });
 
   it('cuts off a client on all nodes if it is connected to any', async () => {

@@ -36,6 +36,31 @@ describe('the Raft panel', () => {
     expect(healed).not.to.match(/will discard|stepped down|pre-vote/);
   });
 
+  it('says why a forced timeout has started no election, also after the next heartbeat', () => {
+    const group = new WatchedGroup();
+    const [follower = ''] = group.cluster.followers();
+    group.look();
+    for (const id of [follower, group.first]) group.cluster.forceElectionTimeout(id);
+    group.cluster.advance(600);
+    const text = group.look().replace(/\s+/g, ' ');
+    expect(text).to.match(/n\d lost the pre-vote for term 2: n\d and n\d refused \(still has a leader\)/);
+    expect(text).to.include(`${group.first} did not campaign: a leader has no election timeout`);
+    expect(JSON.stringify(group.screen.state))
+      .to.include(`lost the pre-vote: ${group.first} still leads`)
+      .and.include('ignored a forced timeout');
+  });
+
+  it('names a forced timeout as the cause of a campaign', () => {
+    const group = new WatchedGroup();
+    const followers = group.cluster.followers();
+    group.cluster.isolate(group.first);
+    for (const id of followers) {
+      group.cluster.forceElectionTimeout(id);
+      group.cluster.advance(100);
+    }
+    expect(group.look()).to.include(`Term 2: ${followers[1]} campaigned because its timeout was forced.`);
+  });
+
   it('says that entries cannot commit while no node has a majority', () => {
     const group = new WatchedGroup();
     for (const id of group.cluster.ids) group.cluster.isolate(id);
