@@ -1,6 +1,7 @@
 /** Draws the Raft panel's election timers, its row of heartbeats, and its messages. */
 import { type ElectionTimer, RAFT_MESSAGE_LIMITS } from '../../../protocol/schema/raft-messages.js';
 import { formatCount, formatTimeWithMs } from '../../format/format.js';
+import { REFUSAL_TEXTS } from '../../health/election-text.js';
 import type { NodeLog } from '../state/raft-logs.js';
 import {
   findLastMessage,
@@ -9,7 +10,7 @@ import {
   selectTimeline,
   type TimelineItem,
 } from '../state/raft-messages.js';
-import { formatEntries, REFUSAL_TEXTS } from '../state/raft-story.js';
+import { formatEntries } from '../state/raft-story.js';
 import type { ScreenState } from '../state/screen-state.js';
 import { dim, fitRow, rowWidth, type ScreenRow, span, type TextSpan } from './row.js';
 import type { Theme } from './theme.js';
