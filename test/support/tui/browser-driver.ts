@@ -63,7 +63,8 @@ export class BrowserDriver {
   async press(...keys: string[]): Promise<this> {
     for (const key of keys) {
       await this.#settle();
-      const event = key.length === 1 ? ({ kind: 'text', text: key } as const) : ({ kind: 'key', name: key } as const);
+      const event =
+        [...key].length === 1 ? ({ kind: 'text', text: key } as const) : ({ kind: 'key', name: key } as const);
       const action = toBrowserAction(this.state.browser, event, () => browserScrollRange(this.state, THEME));
       if (action !== null) this.dispatch(action);
     }

@@ -18,6 +18,7 @@ import {
   setText,
   typeText,
 } from './input-line.js';
+import { dropLastCharacter } from './text-boundaries.js';
 
 const CANDIDATES_MAX = 200;
 const QUERY_LENGTH_MAX = 1000;
@@ -148,10 +149,6 @@ function runSearch(state: EditorState, query: string, before: number): EditorSta
   if (at === -1) return { ...state, search: { ...state.search, query, failed: true } };
   const line = setText(state.line, state.history[at] ?? '');
   return { ...state, line, search: { ...state.search, query, at, failed: false } };
-}
-
-function dropLastCharacter(query: string): string {
-  return Array.from(query).slice(0, -1).join('');
 }
 
 /** Inserts the candidates' common prefix, and opens the list if there are several candidates. */

@@ -1,7 +1,14 @@
 /** The input line with its cursor, kill buffer and undo stack. Every edit is a pure function from line to line. */
 import { LINE_BYTES_MAX } from '../../syntax/limits.js';
 import { keepNewest } from './history.js';
-import { graphemeAfter, graphemeBefore, tokenStartBefore, wordEndAfter, wordStartBefore } from './text-boundaries.js';
+import {
+  characterBefore,
+  graphemeAfter,
+  graphemeBefore,
+  tokenStartBefore,
+  wordEndAfter,
+  wordStartBefore,
+} from './text-boundaries.js';
 
 /** The maximum length of the input line, in UTF-16 units. The prompt holds every line that the parser accepts. */
 export const LINE_LENGTH_MAX = LINE_BYTES_MAX;
@@ -9,7 +16,7 @@ const UNDO_STEPS_MAX = 200;
 
 export interface TextWithCursor {
   readonly text: string;
-  /** A UTF-16 index on a grapheme boundary, from 0 to `text.length`. */
+  /** A UTF-16 index from 0 to `text.length`. It is on a grapheme boundary, unless a deletion has joined two. */
   readonly cursor: number;
   /** True if input for this line was rejected. The line must not run, and stays incomplete until it is emptied. */
   readonly isIncomplete: boolean;
@@ -34,7 +41,7 @@ export const LINE_EDITS = {
   'cursor.word-right': (line) => moveCursor(line, wordEndAfter(line.text, line.cursor)),
   'cursor.home': (line) => moveCursor(line, 0),
   'cursor.end': (line) => moveCursor(line, line.text.length),
-  'delete.left': (line) => deleteRange(line, graphemeBefore(line.text, line.cursor), line.cursor),
+  'delete.left': (line) => deleteRange(line, characterBefore(line.text, line.cursor), line.cursor),
   'delete.right': (line) => deleteRange(line, line.cursor, graphemeAfter(line.text, line.cursor)),
   'kill.to-end': (line) => killRange(line, line.cursor, line.text.length),
   'kill.to-start': (line) => killRange(line, 0, line.cursor),

@@ -4,6 +4,10 @@ const segmenter = new Intl.Segmenter(undefined, { granularity: 'grapheme' });
 const WORD_CHARACTER = /[\p{L}\p{N}\p{M}_]/u;
 /** A mark belongs to the character before it, so it starts no word. */
 const SEPARATOR = /[^\p{L}\p{N}_]/u;
+/** An emoji with its joiners, skin tones, tags and selectors, or a flag or keycap, without any other combining mark. */
+const EMOJI = /^(?:\p{Extended_Pictographic}|\p{Emoji_Component}|\p{Variation_Selector})+$/u;
+/** A variation selector is invisible, so it is deleted with the character that it modifies. */
+const LAST_CHARACTER = /\P{Variation_Selector}?\p{Variation_Selector}*$/u;
 /** The segmenter copies its whole input, so it gets only this many UTF-16 units on each side of a position. */
 const CONTEXT_LENGTH = 256;
 
@@ -20,6 +24,17 @@ export function graphemeBefore(text: string, at: number): number {
 
 export function graphemeAfter(text: string, at: number): number {
   return findGrapheme(text, at).end;
+}
+
+/** Returns the start of what Backspace deletes: a whole emoji, or else one character, such as a combining mark. */
+export function characterBefore(text: string, at: number): number {
+  const start = graphemeBefore(text, at);
+  const grapheme = text.slice(start, at);
+  return EMOJI.test(grapheme) ? start : start + grapheme.search(LAST_CHARACTER);
+}
+
+export function dropLastCharacter(text: string): string {
+  return text.slice(0, characterBefore(text, text.length));
 }
 
 export function wordStartBefore(text: string, at: number): number {

@@ -11,6 +11,7 @@ import type {
 } from '../browser/collection.js';
 import { collectionAt, tabsAt } from '../browser/collection-registry.js';
 import type { ListWindow } from '../browser/window-reader.js';
+import { dropLastCharacter } from '../editor/text-boundaries.js';
 import { applyRemovalChecks, refreshMarks, requestAction, toggleMarks } from './browser-actions.js';
 import { applyProgress, applyWindow, listHeight, moveSelection, restartList } from './browser-list.js';
 import { type BrowserState, createList, displayedLinks, type ListState, selectedItem } from './browser-state.js';
@@ -135,7 +136,7 @@ function applyUserAction(state: BrowserState, action: UserAction, screen: Browse
       return { ...state, notice: { text, isGood: false } };
     }
     case 'filter.shorten':
-      return setFilter(state, action.extent === 'all' ? '' : [...list.filter].slice(0, -1).join(''));
+      return setFilter(state, action.extent === 'all' ? '' : dropLastCharacter(list.filter));
     case 'sort': {
       const { orders = [] } = collectionAt(list.address);
       if (opened !== null || orders.length === 0) return state;

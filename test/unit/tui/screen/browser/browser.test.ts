@@ -137,6 +137,11 @@ describe('the browser', () => {
       expect(driver.state.browser.requested).to.equal(null);
     });
 
+    it('loses a whole emoji or one combining mark with each Backspace', async () => {
+      const driver = await (await browse(3)).press('/', ...'ไม่👩‍👩‍👧', 'backspace', 'backspace');
+      expect(driver.state.browser.list.filter).to.equal('ไม');
+    });
+
     it('rejects input that would make it too long', async () => {
       const driver = await (await browse(3)).press('/', ...'z'.repeat(256));
       expect(driver.text).to.contain('input rejected: a filter can have at most 255 characters');

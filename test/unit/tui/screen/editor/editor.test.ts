@@ -66,15 +66,38 @@ describe('line editor', () => {
   it('moves and deletes by graphemes, not by code units', () => {
     const family = '👩‍👩‍👧';
     const text = `a${family}e\u0301`;
-    expect(lineWithCursor(applyCommands(editorWith(`${text}|`), 'delete.left'))).to.equal(`a${family}|`);
-    expect(lineWithCursor(applyCommands(editorWith(`${text}|`), 'delete.left', 'delete.left'))).to.equal('a|');
+    expect(lineWithCursor(applyCommands(editorWith(`${text}|`), 'delete.left'))).to.equal(`a${family}e|`);
+    expect(lineWithCursor(applyCommands(editorWith(`${text}|`), 'cursor.left', 'delete.left'))).to.equal('a|e\u0301');
     expect(lineWithCursor(applyCommands(editorWith(`a|${family}b`), 'delete.right'))).to.equal('a|b');
   });
+
+  for (const [name, kept, deleted] of [
+    ['a Thai tone mark', 'ไม', '\u0e48'],
+    ['the second of two Vietnamese marks', 'e\u0323', '\u0302'],
+    ['a Devanagari vowel sign', 'क', '\u093f'],
+    ['the last consonant of a Devanagari conjunct', 'क्', 'ष'],
+    ['an Arabic vowel', 'ب', '\u064e'],
+    ['a Hebrew point', 'ש\u05c1', '\u05b8'],
+    ['a mark on a digit', '1', '\u0301'],
+    ['a mark on an emoji', '👍', '\u0301'],
+    ['a joined emoji', '👍', '👩🏽‍❤️‍👨🏿'],
+    ['a flag', '🇳🇴', '🇹🇭'],
+    ['a flag with tags', 'a', '🏴\u{e0067}\u{e0062}\u{e0073}\u{e0063}\u{e0074}\u{e007f}'],
+    ['an emoji with a skin tone', 'a', '👍🏽'],
+    ['a keycap', '1', '1\ufe0f\u20e3'],
+    ['a symbol with a variation selector', 'a', '❤\ufe0e'],
+    ['an ideograph with a variation selector', 'a', '葛\u{e0100}'],
+  ] as const)
+    it(`deletes exactly ${name} with Backspace, also in a history search`, () => {
+      expect(lineWithCursor(applyCommands(editorWith(`${kept}${deleted}| x`), 'delete.left'))).to.equal(`${kept}| x`);
+      const search = applyCommands(emptyEditor(), 'search.older', typeText(kept + deleted), 'search.shorten').search;
+      expect(search?.query).to.equal(kept);
+    });
 
   it('keeps the cursor on a grapheme boundary when a combining mark is typed', () => {
     const state = applyCommands(editorWith('e|x'), typeText('\u0301'));
     expect(state.line.cursor).to.equal(2);
-    expect(applyCommands(state, 'delete.left').line.text).to.equal('x');
+    expect(applyCommands(state, 'delete.left').line.text).to.equal('ex');
   });
 
   it('keeps the cursor on a grapheme boundary when typed text combines with the following character', () => {
