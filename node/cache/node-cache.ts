@@ -212,12 +212,13 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
       this.#serveTtl(client, message, now_ms);
       return;
     }
-    const line = this.host.tryHit(key, now_ms);
+    const isForWrite = (flags & READ_FLAGS.forWrite) !== 0;
+    const line = this.host.tryHit(key, now_ms, isForWrite);
     if (line !== undefined) this.#respondToHit(client, message, line);
     else if (flags & READ_FLAGS.heldOnly && (this.host.controller.stateOf(key) ?? 'I') === 'I')
       client.respond(createReply(correlation, NOT_CACHED_RESPONSE));
     else if (flags & READ_FLAGS.lookup) this.#lookups.read(this.#addPending(client, message), message);
-    else this.host.read(key, this.#addPending(client, message));
+    else this.host.read(key, this.#addPending(client, message), isForWrite);
   }
 
   /** A shared copy knows only a lower bound of the TTL, so only an owned cache line can serve it. */

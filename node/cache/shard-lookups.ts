@@ -104,13 +104,13 @@ export class ShardLookups<R extends { readonly client: Requester; readonly key: 
     }
     const { controller } = this.#host;
     const reply = [value, version, controller.stateOf(key) ?? 'I', 'miss'];
-    controller.history.counts.misses++;
+    if (!(flags & READ_FLAGS.forWrite)) controller.history.counts.misses++;
     if (flags & READ_FLAGS.ttl) reply.push(ttl_ms);
     this.#handlers.onLookedUp(request, reply);
   }
 
   #fallBack(request: R, { key, flags }: CacheRead): void {
     if (flags & READ_FLAGS.ttl) this.#handlers.onLookedUp(request, null);
-    else this.#host.read(key, request);
+    else this.#host.read(key, request, (flags & READ_FLAGS.forWrite) !== 0);
   }
 }

@@ -20,6 +20,7 @@ import { LockCounts } from '../services/locks/counts.js';
 import { ElectionService } from '../services/locks/elections.js';
 import { HolderService } from '../services/locks/holders.js';
 import { ClusterLockService } from '../services/locks/locks.js';
+import { LOST_NAMES_MAX } from '../services/locks/lost-holds.js';
 import type { LockLimits } from '../services/locks/model.js';
 import { MessageStore } from '../services/messages/message-store.js';
 import { BullMQService } from '../services/queues/bullmq/bullmq-service.js';
@@ -88,8 +89,17 @@ export function createCoordinationMachine(
   const clientOf = (session: number) => sessions.clientOf(session);
   const locks = new ClusterLockService(tables, clientOf, limits.locks, counts.locks);
   const semaphores = new SemaphoreService(tables, sessions, limits.semaphores);
-  semaphores.onPermitsRevoked = (session, owner, name, effects) =>
+  semaphores.onPermitsRevoked = (session, owner, name, { index }, effects) => {
     locks.notifyPermitsRevoked(session, owner, name, effects);
+    const holds = { locks: [], semaphores: [name] };
+    counts.locks.lostHolds.record({ index, session, client: clientOf(session), cause: 'permission', ...holds });
+  };
+  sessions.onSessionLost = (session, cause, { index }) => {
+    // One more name than fits shows that the list is incomplete.
+    const max = LOST_NAMES_MAX + 1;
+    const holds = { locks: locks.locksOf(session, max), semaphores: semaphores.semaphoresOf(session, max) };
+    counts.locks.lostHolds.record({ index, session, client: clientOf(session), cause, ...holds });
+  };
   // The lowest held token is read after the entry has advanced time, so locks that have expired are already gone.
   const fences = new FencingTokens(tables, limits.fence_marks_max, (index) => locks.lowestHeldToken(index - 1));
   const cluster = new ClusterMap(tables, limits.members);

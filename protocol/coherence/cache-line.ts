@@ -65,6 +65,8 @@ export class CacheLine<R = unknown> {
   /** The number of reads that the current grant has served. */
   readCount = 0;
   reads: R[] = [];
+  /** True if every waiting read is part of a write. */
+  isReadForWrite = false;
   writes: { readonly change: CacheWrite; readonly request: R }[] = [];
   unconfirmedWrites: UnconfirmedWrite<R>[] = [];
   /** Memoizes the decoded value, so that each record is decoded at most once. */

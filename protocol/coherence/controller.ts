@@ -64,20 +64,24 @@ export class CacheController<R> {
   // ---- client requests
 
   /** Returns the cache line if a read can use its value immediately. The caller must have checked the lease. */
-  tryHit(key: string, now_ms: number): CacheLine<R> | undefined {
+  tryHit(key: string, now_ms: number, isForWrite = false): CacheLine<R> | undefined {
     const line = this.#lines.get(key);
     if (line === undefined || line.state === 'I' || now_ms >= line.safeRecord.expiresAt_ms || !this.#hasLease)
       return undefined;
-    this.history.counts.hits++;
+    if (!isForWrite) this.history.counts.hits++;
     line.readCount++;
     this.#capacity.touch(line);
     return line;
   }
 
-  /** Queues a read that missed the cache. Concurrent reads of one key share a single request to the shard. */
-  read(key: string, request: R, now_ms: number): void {
-    this.history.counts.misses++;
+  /**
+   * Queues a read that missed the cache. Concurrent reads of one key share a single request to the shard. If
+   * `isForWrite` is true, the read is part of a write, so the statistics do not count it as a read.
+   */
+  read(key: string, request: R, now_ms: number, isForWrite = false): void {
+    if (!isForWrite) this.history.counts.misses++;
     const line = this.#ensureLine(key);
+    line.isReadForWrite = isForWrite && (line.isReadForWrite || line.reads.length === 0);
     line.reads.push(request);
     this.#advanceLine(line, now_ms);
   }
@@ -206,7 +210,8 @@ export class CacheController<R> {
     line.sharedUntil_ms =
       expire_left_ms === 0 ? Number.POSITIVE_INFINITY : line.takeSent_ms + discountClockDrift(expire_left_ms);
     const record = withEvictable({ value, version, expiresAt_ms: line.sharedUntil_ms }, isEvictable);
-    const cause = line.takeMode === 'X' ? 'write' : line.state === 'S' ? 'expire' : 'read';
+    const cause =
+      line.takeMode === 'X' ? 'write' : line.state === 'S' ? 'expire' : line.isReadForWrite ? 'write' : 'read';
     this.#untrackLine(line);
     line.takeMode = '';
     line.grantId = grant;
@@ -697,7 +702,6 @@ export class CacheController<R> {
     this.#transition(line, 'I', event, now_ms);
     line.grantId = 0;
     line.isEvicting = false;
-    if (event === 'invalidate') this.history.counts.invalidations++;
     this.#actions.push({ kind: 'invalidated', key: line.key });
     if (this.#evictedGrantByKey.size >= RELINQUISH_BATCH_MAX) this.#relinquishAllEvicted();
     else if (this.#evictedGrantByKey.size === 1)

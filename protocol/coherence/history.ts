@@ -1,6 +1,7 @@
 /** Statistics and recent state changes of a cache's lines, for status output and metrics. */
 
-import type { CacheEviction } from '../schema/node-state.js';
+import type { CacheEviction, CacheInvalidation, RecentItems } from '../schema/node-state.js';
+import { RECENT_ITEMS_MAX } from '../schema/recent-items.js';
 import type { LineChangeCause, LineEvent, LineState } from '../schema/services/cache.js';
 import { deleteOldest } from '../util/maps.js';
 import type { CacheLine } from './cache-line.js';
@@ -18,6 +19,8 @@ export const STATE_CHANGES: readonly (readonly [from: LineState, to: LineState, 
     ),
   ),
   ['S', 'E', 'expire'],
+  // A read that is part of a write can get a shared copy.
+  ['I', 'S', 'write'],
   ...(['M', 'E', 'S'] as const).map((from) => [from, 'I', 'end'] as const),
 ];
 
@@ -51,6 +54,8 @@ export class CacheHistory {
   /** The latest eviction with a write-back and the latest without, oldest first. */
   latestEvictions: readonly CacheEviction[] = [];
   readonly #recentChanges = new Map<string, LineChange>();
+  /** A ring buffer, indexed by `counts.invalidations`. `#recentChanges` forgets an invalidation at the next read. */
+  readonly #invalidations: LineChange[] = [];
 
   recordTransition(
     { key, state, evictionReason, newestRecord: { version } }: CacheLine,
@@ -67,7 +72,9 @@ export class CacheHistory {
     if (cause === 'invalidate') this.invalidatedKeys.add(key);
     if (this.invalidatedKeys.size > INVALIDATED_KEYS_MAX) deleteOldest(this.invalidatedKeys);
     this.#recentChanges.delete(key);
-    this.#recentChanges.set(key, { key, state, previous: from, version, cause, at_ms });
+    const change = { key, state, previous: from, version, cause, at_ms };
+    this.#recentChanges.set(key, change);
+    if (cause === 'invalidate') this.#invalidations[this.counts.invalidations++ % RECENT_ITEMS_MAX] = change;
     if (this.#recentChanges.size > RECENT_CHANGES_MAX) deleteOldest(this.#recentChanges);
     if (cause === 'evict' && evictionReason !== undefined) this.#recordEviction(key, from, evictionReason);
   }
@@ -83,6 +90,15 @@ export class CacheHistory {
     this.invalidatedKeys.clear();
     this.#recentChanges.clear();
     this.latestEvictions = [];
+    this.#invalidations.length = 0;
+  }
+
+  get invalidations(): RecentItems<CacheInvalidation> {
+    const count = this.counts.invalidations;
+    const oldest = count % RECENT_ITEMS_MAX;
+    // `flat` skips the holes that `clearKeys` leaves.
+    const changes = [this.#invalidations.slice(oldest), this.#invalidations.slice(0, oldest)].flat();
+    return { count, latest: changes.map(({ key, previous }) => ({ key, previous })) };
   }
 
   /** The latest state changes, at most one per key, newest first. */

@@ -360,6 +360,22 @@ export interface CacheLine {
   readonly since_ms: number;
 }
 
+/** The latest occurrences of an event on a node. */
+export interface RecentItems<T> {
+  /** The number of occurrences since the node started. */
+  readonly count: number;
+  /** Up to 8 of the latest occurrences, oldest first. */
+  readonly latest: readonly T[];
+}
+
+/** A copy that a node's cache has given up at the request of the key's shard, usually for a write. */
+export interface CacheInvalidation {
+  /** The cache key. */
+  readonly key: string;
+  /** The state of the cache line before the invalidation. */
+  readonly previous: LineState;
+}
+
 /** A copy that a node has dropped from its cache. The key keeps its value. */
 export interface CacheEviction {
   /** The cache key. */
@@ -508,6 +524,8 @@ export interface LockState {
   readonly name: string;
   /** The strongest mode in which the lock is held, or null if it has no holder. */
   readonly mode: LockMode | null;
+  /** The lock's fencing token, which is valid while the lock is held. Absent up to 0.10.0. */
+  readonly token?: number;
   /** How long the lock has been held, in milliseconds. */
   readonly since_ms: number;
   /** The number of clients that hold the lock. */
@@ -540,6 +558,23 @@ export interface Deadlock {
   readonly cycle: readonly DeadlockWait[];
   /** The number of owners in the whole cycle. */
   readonly length: number;
+}
+
+/** Locks and semaphore permits that a client has lost without releasing them. An election counts as its lock. */
+export interface LostHolds extends Omit<LockClient, 'mode'> {
+  /** The log index in the coordination group `c` at which the client lost them. */
+  readonly index: number;
+  /**
+   * `expired`: the session expired. `closed`: another session closed it. `hold`: the time of `hold_ms` ran out.
+   * `lease`: an HTTP lease expired. `revoked`: a client revoked the lock. `permission`: the user lost the permission.
+   */
+  readonly cause: 'expired' | 'closed' | 'hold' | 'lease' | 'revoked' | 'permission';
+  /** The first 5 locks, each with the fencing token that the client had. */
+  readonly locks: readonly Required<Pick<LockState, 'name' | 'token'>>[];
+  /** The first 5 semaphores of which the client held permits. */
+  readonly semaphores: readonly string[];
+  /** True if `locks` or `semaphores` is incomplete. */
+  readonly truncated: boolean;
 }
 
 /** A file version and the nodes that store it. */
@@ -686,6 +721,8 @@ export interface NodeState {
   readonly evictable?: EvictableKeysState;
   /** The latest copy that the cache dropped with a write-back and the latest without, oldest first. Absent up to 0.6.0. */
   readonly evictions?: readonly CacheEviction[];
+  /** The cache lines that were invalidated on the node. Absent up to 0.10.0. */
+  readonly invalidations?: RecentItems<CacheInvalidation>;
   /** The latest loss of `memory` writes in each of the node's shards, if within 24 hours. Absent up to 0.8.0. */
   readonly cache_losses?: readonly CacheLoss[];
   /** Up to 8 most recently used queues of the shards that the node leads. Absent in releases without work queues. */
@@ -696,6 +733,8 @@ export interface NodeState {
   readonly locks?: readonly LockState[];
   /** On the coordination group's leader: the last 4 deadlocks of its term, oldest first. Absent up to 0.6.0. */
   readonly deadlocks?: readonly Deadlock[];
+  /** Lost locks and permits. Only the coordination group's leader lists those of its term. Absent up to 0.10.0. */
+  readonly lost_holds?: RecentItems<LostHolds>;
   /** On the leader of the coordination group `c`: up to 8 most recently written files. Absent in older releases. */
   readonly files?: readonly RecentFile[];
   /** The copies of files on this node and in the cluster. Absent up to 0.8.0. */

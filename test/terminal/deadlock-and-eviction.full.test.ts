@@ -35,7 +35,7 @@ describe('locks and the cache on the screen at 80x24', function () {
     await ann.acquire('red', { mode: 'shared' });
     const [blue] = await ben.acquire('blue', { mode: 'exclusive' });
     const waiting = ann.acquire([['blue', 'update']]);
-    await waitFor(/blue exclusive ben \S+ ann \(update\) red shared ann/);
+    await waitFor(/blue exclusive ben \d+ \S+ ann \(update\) red shared ann/);
     expect(await ben.acquire('red').catch(({ code }) => code)).to.equal('DEADLOCK');
     await waitFor(/victim: ben.* for red \(exclusive\) held by ann; ann waits for blue \(update\) held by ben/);
     await blue?.convert('shared');

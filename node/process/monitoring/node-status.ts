@@ -3,7 +3,6 @@
 import { decode, encode } from '../../../protocol/encoding/codec.js';
 import { diagnose } from '../../../protocol/schema/diagnosis.js';
 import type {
-  Deadlock,
   GroupState,
   LockState,
   MemberState,
@@ -135,6 +134,7 @@ export function buildNodeState(sources: StatusSources): NodeState {
   const evictable = sources.evictor.reportedState;
   const pressure = sources.pressure.status;
   const leadsCoordination = groups.coordination.raft.isLeader;
+  const { recentDeadlocks, lostHolds } = groups.locks.counts;
   const isResponsive = (id: string) =>
     (groups.coordination.raft.lastContactAt(id) ?? Number.NEGATIVE_INFINITY) > now - options.raft.election_ms;
   return {
@@ -173,11 +173,13 @@ export function buildNodeState(sources: StatusSources): NodeState {
     cache: { ...cache.state, loads: reportLoads(groups, LISTED_LOADS_MAX) },
     ...(evictable && { evictable }),
     evictions: cache.host.controller.history.latestEvictions,
+    invalidations: cache.host.controller.history.invalidations,
     cache_losses: sources.cacheLosses.recentLosses,
     queues,
     unlisted_queues: Math.max(0, countQueues(ledReplicas) - queues.length),
     locks: leadsCoordination ? recentLocks(groups) : [],
-    deadlocks: leadsCoordination ? deadlocksOfTerm(groups) : [],
+    deadlocks: leadsCoordination ? ofCurrentTerm(groups, recentDeadlocks) : [],
+    lost_holds: { count: lostHolds.count, latest: leadsCoordination ? ofCurrentTerm(groups, lostHolds.latest) : [] },
     files: leadsCoordination ? groups.files.recentFiles() : [],
     file_copies: sources.files.copies,
     erasure_delay: sources.files.eraser.delay,
@@ -290,10 +292,10 @@ function recentLocks(groups: Groups): LockState[] {
   }));
 }
 
-/** Every replica records each deadlock, also when it replays its log, but only one leader must report it. */
-function deadlocksOfTerm({ coordination, locks }: Groups): Deadlock[] {
+/** Every replica records each deadlock and lost hold, also when it replays its log, but only one leader must report it. */
+function ofCurrentTerm<T extends { readonly index: number }>({ coordination }: Groups, items: readonly T[]): T[] {
   const termStart = coordination.raft.history().terms.at(-1)?.index ?? 0;
-  return locks.counts.recentDeadlocks.filter(({ index }) => index >= termStart);
+  return items.filter(({ index }) => index >= termStart);
 }
 
 /** Returns one page of the sessions whose ID is greater than `after`, in ID order. */

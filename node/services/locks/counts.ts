@@ -3,6 +3,7 @@ import type { DeadlockSummary } from '../../../protocol/schema/deadlock-text.js'
 import type { Deadlock } from '../../../protocol/schema/node-state.js';
 import { Histogram } from '../../../protocol/util/histogram.js';
 import { ContentionTracker } from './contention.js';
+import { LostHoldLog } from './lost-holds.js';
 import type { HoldRecord, LockRequest } from './model.js';
 import type { Mode } from './modes.js';
 
@@ -34,6 +35,7 @@ export class LockCounts {
   readonly contention = new ContentionTracker();
   /** The latest deadlocks, oldest first, for the node's status. */
   readonly recentDeadlocks: Deadlock[] = [];
+  readonly lostHolds = new LostHoldLog();
   readonly #acquiresByResult = new Map<AcquireResult, Record<Mode, number>>(
     ACQUIRE_RESULTS.map((result) => [result, { 1: 0, 2: 0, 3: 0 }]),
   );
@@ -63,6 +65,7 @@ export class LockCounts {
   clearNames(): void {
     this.contention.clear();
     this.recentDeadlocks.length = 0;
+    this.lostHolds.latest.length = 0;
   }
 
   recordHold({ grantedAt }: HoldRecord, time: number): void {

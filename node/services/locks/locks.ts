@@ -4,7 +4,7 @@ import { type AccessRequirement, writeAccess } from '../../../protocol/schema/pr
 import { LOCK_SERVICE, PERMISSION_LOST_EVENT } from '../../../protocol/schema/services/locks.js';
 import type { ChangeFeed } from '../../engine/change-feed.js';
 import type { HoldClaim, HoldScan } from '../../engine/claims.js';
-import { hasBudget } from '../../engine/entry-budget.js';
+import { firstItems, hasBudget } from '../../engine/entry-budget.js';
 import { PermittedNames } from '../../engine/listing-scope.js';
 import type {
   ArgumentReaders,
@@ -86,7 +86,7 @@ export class ClusterLockService implements GroupService<typeof LOCK_SERVICE> {
     this.#events = new LockEvents(tables, limits);
     this.#grantRules = new GrantRules(this.#tables, this.counts, rejections);
     this.#acquireHandler = new AcquireHandler(this.#grantRules, rejections, this.counts, limits);
-    this.#releaseHandler = new ReleaseHandler(this.#grantRules, rejections, this.#events, this.counts);
+    this.#releaseHandler = new ReleaseHandler(this.#grantRules, rejections, this.#events, this.counts, clientOf);
     this.#leaseHandler = new LeaseHandler(this.#grantRules, this.#acquireHandler, limits);
     this.#queries = new LockQueries(this.#tables, clientOf);
   }
@@ -106,6 +106,11 @@ export class ClusterLockService implements GroupService<typeof LOCK_SERVICE> {
   holdCountOf(session: number): number {
     const waitCount = this.#tables.requestsOf(session).reduce((count, { items }) => count + items.length, 0);
     return this.#tables.holdAndWaitCountOf(session) - waitCount;
+  }
+
+  /** Returns the locks of up to `max` holds of the session. */
+  locksOf(session: number, max: number): { name: string; token: number }[] {
+    return firstItems(this.#tables.holdsOf([session]), max).map(({ lock: { name, token } }) => ({ name, token }));
   }
 
   heldModeOf(session: number, owner: number, name: string): Mode | undefined {

@@ -38,6 +38,7 @@ const ROWS_PER_STEP = 10_000;
 export interface LockView {
   readonly name: string;
   readonly mode: Mode | 0;
+  readonly token: number;
   /** Cluster time at which the earliest listed holder acquired the lock, in ms. 0 if the lock is free. */
   readonly since: number;
   /** Number of holds of the lock. `holders` has the first few. */
@@ -203,11 +204,12 @@ export class LockQueries {
 }
 
 function toLockView(lock: LockRecord): LockView {
-  const { name, holds, queue } = lock;
+  const { name, token, holds, queue } = lock;
   const listedHolds = holds.slice(0, SESSIONS_PER_VIEW_MAX);
   return {
     name,
     mode: strongestModeOf(lock),
+    token,
     since: listedHolds.length === 0 ? 0 : Math.min(...listedHolds.map(({ grantedAt }) => grantedAt)),
     held: holds.length,
     holders: listedHolds.map(({ owner, mode }) => ({ session: owner.session, mode })),

@@ -1,7 +1,8 @@
 /** Ends lock holds and requests on release, revocation, timeout or the end of their session. */
 
+import type { LostHolds } from '../../../protocol/schema/node-state.js';
 import type { FieldsOf } from '../../../protocol/schema/operations.js';
-import { LOCK_EVENT_KINDS, PERMISSION_LOST_EVENT } from '../../../protocol/schema/services/locks.js';
+import { LEASE_SESSION, LOCK_EVENT_KINDS, PERMISSION_LOST_EVENT } from '../../../protocol/schema/services/locks.js';
 import { hasBudget, withinBudget } from '../../engine/entry-budget.js';
 import { RULES_V7, RULES_V11 } from '../../engine/rules.js';
 import { type Command, type OutcomeOf, rejection, result } from '../../engine/service.js';
@@ -11,7 +12,7 @@ import type { ApplyContext, GrantRules } from './grant-rules.js';
 import { holdsFrom } from './holds.js';
 import type { LockEvents } from './lock-events.js';
 import { dateAfter, type HoldRecord, hasMinHold, type LockRecord, NO_MIN_HOLD } from './model.js';
-import type { LockRejections } from './rejections.js';
+import type { ClientNameLookup, LockRejections } from './rejections.js';
 import type { LockRevocation } from './row-formats.js';
 import type { LockTables } from './state.js';
 import { encodeIntegers } from './wire.js';
@@ -22,13 +23,21 @@ export class ReleaseHandler {
   readonly #rejections: LockRejections;
   readonly #events: LockEvents;
   readonly #counts: LockCounts;
+  readonly #clientOf: ClientNameLookup;
 
-  constructor(grantRules: GrantRules, rejections: LockRejections, events: LockEvents, counts: LockCounts) {
+  constructor(
+    grantRules: GrantRules,
+    rejections: LockRejections,
+    events: LockEvents,
+    counts: LockCounts,
+    clientOf: ClientNameLookup,
+  ) {
     this.#tables = grantRules.state;
     this.#grantRules = grantRules;
     this.#rejections = rejections;
     this.#events = events;
     this.#counts = counts;
+    this.#clientOf = clientOf;
   }
 
   /** Lowers the hold count by `times` (0: releases the lock fully). Responds with [mode, remaining count, token]. */
@@ -142,7 +151,7 @@ export class ReleaseHandler {
   revokeUnauthorized(hold: HoldRecord, context: ApplyContext): void {
     const { lock, owner } = hold;
     this.#events.add(owner, PERMISSION_LOST_EVENT, lock.name, lock.token, 0);
-    this.#endHold(hold, LOCK_EVENT_KINDS.revoked, context);
+    this.#endHold(hold, 'permission', context);
     this.#startDelay(hold, context);
     this.#grantRules.serveWaiters(context);
     this.#tables.flushRows();
@@ -153,7 +162,7 @@ export class ReleaseHandler {
     switch (due.kind) {
       case 'end':
         if (due.hold.revoked) this.#endRevokedHold(due.hold, context);
-        else this.#endHold(due.hold, LOCK_EVENT_KINDS.held_too_long, context);
+        else this.#endHold(due.hold, due.hold.owner.session === LEASE_SESSION ? 'lease' : 'hold', context);
         break;
       case 'delay':
         this.#grantRules.endDelay(due.lock);
@@ -183,8 +192,17 @@ export class ReleaseHandler {
     this.#grantRules.serveWaiters(context);
   }
 
-  #endHold(hold: HoldRecord, kind: number, context: ApplyContext): void {
+  #endHold(hold: HoldRecord, cause: Exclude<LostHolds['cause'], 'expired' | 'closed'>, context: ApplyContext): void {
     const { lock, owner, grantedAt } = hold;
+    const { session } = owner;
+    const holder = { index: context.at.index, session, client: this.#clientOf(session) };
+    this.#counts.lostHolds.record({
+      ...holder,
+      cause,
+      locks: [{ name: lock.name, token: lock.token }],
+      semaphores: [],
+    });
+    const kind = cause === 'hold' || cause === 'lease' ? LOCK_EVENT_KINDS.held_too_long : LOCK_EVENT_KINDS.revoked;
     if (kind === LOCK_EVENT_KINDS.revoked) this.#counts.revokedHolds++;
     else this.#counts.expiredHolds++;
     this.#events.add(owner, kind, lock.name, lock.token, context.at.time - grantedAt);
@@ -193,7 +211,7 @@ export class ReleaseHandler {
 
   /** The lock delay applies, because the holder may still be running. */
   #endRevokedHold(hold: HoldRecord, context: ApplyContext): void {
-    this.#endHold(hold, LOCK_EVENT_KINDS.revoked, context);
+    this.#endHold(hold, 'revoked', context);
     if (revocationRespectsDelay(context) && this.#tables.delayCutoffOf(hold) > context.at.time)
       this.#startDelay(hold, context);
   }

@@ -47,7 +47,7 @@ const STORED_LIMIT_ADVICE = 'store no limit, and acquire with the option `limit`
 export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> {
   readonly declaration = SEMAPHORE_SERVICE;
   /** Notifies a holder that its permits were revoked because its user lost the permission. */
-  onPermitsRevoked: (session: number, owner: number, name: string, effects: Effects) => void = () => {};
+  onPermitsRevoked: (session: number, owner: number, name: string, at: Position, effects: Effects) => void = () => {};
   readonly #tables: SemaphoreTables;
   readonly #queries: SemaphoreQueries;
   readonly #waiters: WaitQueues<PermitWaiter>;
@@ -81,6 +81,11 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
     return this.#tables.permits.get([session, owner, name]) ?? 0;
   }
 
+  /** Returns the semaphores of up to `max` holds of the session. */
+  semaphoresOf(session: number, max: number): string[] {
+    return firstItems(this.#permitRowsOf([session]), max).map(([[_session, _owner, name]]) => name);
+  }
+
   cancelWaits(commands: readonly CommandId[], at: Position, effects: Effects): void {
     const names = new Set<string>();
     for (const { session, lane } of commands) {
@@ -99,7 +104,7 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
     for (const [[session, owner, name], permits] of this.#permitRowsOf(sessions, from)) {
       const end = (at: Position, effects: Effects) => {
         this.#adjustPermits(name, session, owner, -permits);
-        this.onPermitsRevoked(session, owner, name, effects);
+        this.onPermitsRevoked(session, owner, name, at, effects);
         this.#serveWaiters(name, at, effects);
       };
       yield { session, position: [owner, name], requirement: writeAccess('sem', name), end };

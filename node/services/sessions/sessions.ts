@@ -64,6 +64,8 @@ export interface SessionsProvider {
 /** The open sessions. Keepalives are not logged: the leader tracks the TTLs and proposes `expire` entries. */
 export class SessionService implements GroupService<typeof SESSION_SERVICE> {
   readonly declaration = SESSION_SERVICE;
+  /** Called before a session ends that did not close itself, while it still has its name and its holds. */
+  onSessionLost: (session: number, cause: 'expired' | 'closed', at: Position) => void = () => {};
   readonly #table: Table<number, OpenSession>;
   /** Sessions that can no longer be renewed (closed caches, removed users) -> index of the entry that marked them. */
   readonly #expiringSessions: Table<number, number>;
@@ -184,9 +186,12 @@ export class SessionService implements GroupService<typeof SESSION_SERVICE> {
   }
 
   /** Ends the sessions whose TTL has passed. Some may have been closed since the entry was proposed. */
-  applyInternalEntry(entry: InternalEntry, _at: Position, effects: Effects): boolean {
+  applyInternalEntry(entry: InternalEntry, at: Position, effects: Effects): boolean {
     if (entry.kind !== 'expire') return false;
-    for (const id of entry.sessions) this.#end(id, effects);
+    for (const id of entry.sessions) {
+      if (this.isOpen(id)) this.onSessionLost(id, 'expired', at);
+      this.#end(id, effects);
+    }
     return true;
   }
 
@@ -227,7 +232,10 @@ export class SessionService implements GroupService<typeof SESSION_SERVICE> {
   #close(id: number, by: number, at: Position, effects: Effects): boolean {
     // The first release had no caches, and ended every closed session immediately.
     const canDefer = at.version === undefined || at.version >= DEFERRED_CLOSE_SINCE;
-    if (!canDefer || !this.shouldDeferClose(id, by)) return this.#end(id, effects);
+    if (!canDefer || !this.shouldDeferClose(id, by)) {
+      if (id !== by && this.isOpen(id)) this.onSessionLost(id, 'closed', at);
+      return this.#end(id, effects);
+    }
     if (!this.isExpiring(id)) this.#expiringSessions.put(id, at.index);
     return true;
   }

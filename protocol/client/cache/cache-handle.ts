@@ -148,7 +148,7 @@ export class CacheHandle<T> implements Cache<T> {
     return this.#remote.streamWatch(name, isPrefix, options, quota);
   }
 
-  /** For the adapters and the HTTP gateway: like `entry()`, but caches nothing that the next write would recall. */
+  /** For the adapters, the gateway and the CLI: like `entry()`, for a read that is part of a write (`forWrite`). */
   readForWrite<V extends T = T>(key: string, options?: CallOptions): Promise<CacheEntry<V> | undefined> {
     return this.#remote.readForWrite<V>(key, options);
   }

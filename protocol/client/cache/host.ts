@@ -161,15 +161,15 @@ export class CacheHost<R> implements ClientService {
   }
 
   /** Returns the cache line if a read can use its value immediately. This is the hot path of every cache hit. */
-  tryHit(key: string, now_ms = this.timers.now()): CacheLine<R> | undefined {
-    return this.#session.hasValidLease(now_ms) ? this.controller.tryHit(key, now_ms) : undefined;
+  tryHit(key: string, now_ms = this.timers.now(), isForWrite = false): CacheLine<R> | undefined {
+    return this.#session.hasValidLease(now_ms) ? this.controller.tryHit(key, now_ms, isForWrite) : undefined;
   }
 
   /** Queues a read that missed the cache. The handlers always get the result asynchronously. */
-  read(key: string, request: R): void {
+  read(key: string, request: R, isForWrite = false): void {
     if (this.#rejectIfClosing(request)) return;
     this.ensureSession();
-    this.withController((controller, now_ms) => controller.read(key, request, now_ms));
+    this.withController((controller, now_ms) => controller.read(key, request, now_ms, isForWrite));
   }
 
   write(key: string, change: Parameters<CacheController<R>['write']>[1], request: R): void {

@@ -320,15 +320,16 @@ export class RemoteCache<T> implements CacheReads<T> {
     this.#connection.checkCall(callOptions);
     this.flushIncrements();
     await deletePrefix(this.#connection, prefix, callOptions, {
-      list: () => this.keys(prefix, { ...callOptions, includeLoading: true }),
+      list: () => this.keys(prefix, { ...callOptions, includeLoading: true }, READ_FLAGS.forWrite),
       delete: (key) => this.delete(key, callOptions, durability),
     });
   }
 
-  keys(prefix: string, rawOptions?: KeysOptions): AsyncIterable<string> {
+  /** `readFlags` are added to the `READ_FLAGS` of the reads that check whether a cached key exists. */
+  keys(prefix: string, rawOptions?: KeysOptions, readFlags = 0): AsyncIterable<string> {
     const options = readNow(() => CACHE_OPTIONS.keys.check(rawOptions));
     const probe = new KeyExistenceProbe(this.#connection, (key, resolved, flags) =>
-      this.#readAtNode(key, resolved, flags),
+      this.#readAtNode(key, resolved, flags | readFlags),
     );
     // The probe needs no fencing token, because the shard checked the token when it listed the keys.
     const filterExisting = (keys: readonly string[]) =>
@@ -457,7 +458,8 @@ export class RemoteCache<T> implements CacheReads<T> {
     if (resolved.fence !== '') return readThroughLog(resolved);
     return this.#withLogFallback(
       resolved,
-      (isFinal) => this.#readAtNode(key, resolved, this.#canLookUp(resolved) ? flags : 0, isFinal),
+      (isFinal) =>
+        this.#readAtNode(key, resolved, this.#canLookUp(resolved) ? flags : flags & ~READ_FLAGS.lookup, isFinal),
       // Without a fence, the command changes nothing that the caller can observe.
       (options) => readThroughLog(options).catch((error: unknown) => Promise.reject(toDefiniteError(error))),
     );

@@ -120,7 +120,10 @@ export const READ_FLAGS = {
    * The node takes no cache line, and ignores `heldOnly`. Implies `noValue`.
    */
   ttl: 16,
-  /** With `lookup`: a write of the key follows, so the read does not count towards taking a cache line. */
+  /**
+   * The read is part of a write, so it counts as neither a hit nor a miss. With `lookup`, it also does not count towards
+   * taking a cache line.
+   */
   forWrite: 32,
 } as const;
 

@@ -18,6 +18,7 @@ import {
 import { type EventHistory, outageClaims } from './history-claims.js';
 import { panelClaims } from './panel-claims.js';
 import type { CommandResults } from './simulated-screen.js';
+import { workloadClaims } from './workload-claims.js';
 
 const theme = createTheme({ ascii: true, colour: false });
 /** Wide enough for the longest variant of every text. */
@@ -31,6 +32,8 @@ export interface SettledStep extends Truth {
   readonly startedAt: number;
   /** The truth before the first fault and after each earlier step. */
   readonly history: readonly Truth[];
+  /** Returns a lock's fencing token, or undefined if no running node has applied its grant. */
+  tokenOf(lock: string): number | undefined;
 }
 
 export type Claim = readonly [subject: string, displayed: unknown, actual: unknown];
@@ -49,6 +52,7 @@ export function findFalseClaims(step: SettledStep, frame: string, events: EventH
     ...panelClaims(step),
     ...healthClaims(step),
     ...cacheClaims(step),
+    ...workloadClaims(step),
   ]
     .filter(([, displayed, actual]) => !isDeepStrictEqual(displayed, actual))
     .map(([subject, displayed, actual]) => `  ${subject}: ${JSON.stringify(displayed)}, not ${JSON.stringify(actual)}`);

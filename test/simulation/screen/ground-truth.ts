@@ -19,6 +19,8 @@ export interface NodeTruth {
   readonly hasLease: boolean;
   /** The cache lines that the node has in memory, whether or not it can serve them. */
   readonly lines: Readonly<Record<string, LineState>>;
+  /** The number of cache lines that were invalidated since the node started. Absent unless the node is running. */
+  readonly invalidations?: number;
 }
 
 export interface GroupTruth {
@@ -54,9 +56,15 @@ export function inspectNodes(cluster: SimulatedCluster, isBlocked: (from: string
       peers: running.filter((peer) => peer !== id && !isBlocked(id, peer) && !isBlocked(peer, id)),
       leads: cluster.groups.filter((group) => cluster.leaders(group).includes(id)),
       hasLease: host.hasLease(),
+      invalidations: host.controller.history.counts.invalidations,
       lines: Object.fromEntries(lines.filter(([, state]) => state !== 'I')),
     };
   });
+}
+
+export function findToken(cluster: SimulatedCluster, lock: string): number | undefined {
+  const holds = runningNodes(cluster).flatMap((id) => cluster.node(id).groups.locks.exclusiveHoldOf(lock) ?? []);
+  return holds[0]?.lock.token;
 }
 
 /** Sends a command to each Raft group. `client` must reach every node. */

@@ -7,7 +7,15 @@ import { renderState } from '../../support/tui/rendered-screen.js';
 import { SimulatedCluster } from '../cluster/cluster.js';
 import { waitForLeader } from '../scenarios/scenario-helpers.js';
 import { findFalseClaims, type SettledStep } from './claims.js';
-import { CACHED_KEYS, inspectNodes, probeGroups, queueIn, runningNodes, type Truth } from './ground-truth.js';
+import {
+  CACHED_KEYS,
+  findToken,
+  inspectNodes,
+  probeGroups,
+  queueIn,
+  runningNodes,
+  type Truth,
+} from './ground-truth.js';
 import { EventHistory } from './history-claims.js';
 import { RandomFaults } from './random-faults.js';
 import { SimulatedScreen } from './simulated-screen.js';
@@ -58,6 +66,7 @@ export async function checkScreenSeed(seed: number): Promise<string[]> {
   const [prober, user] = [await connect('prober'), await connect('user')];
   const faults = new RandomFaults(cluster, isInjected ? user : null);
   const observe = () => observeSettled(cluster, faults, screen, prober);
+  const tokenOf = (lock: string) => findToken(cluster, lock);
   const events = new EventHistory();
   screen.onAction = () => events.observe(screen.store.get().feed);
   await fillPanels(cluster, user);
@@ -74,7 +83,7 @@ export async function checkScreenSeed(seed: number): Promise<string[]> {
     screen.reportProcesses();
     await cluster.advance(SETTLE_MS - STABLE_MS);
     if (cluster.randomBelow(2) === 0) await accessKeys(cluster, user);
-    const step = { ...(await observe()), isLocal, startedAt, history: [...history] };
+    const step = { ...(await observe()), isLocal, startedAt, history: [...history], tokenOf };
     stopLoad();
     const claims = findFalseClaims(step, await renderState(step.state), events);
     if (claims.length > 0) failures.push(`after ${changes.join('; ')}`, describeGroups(step), ...claims);

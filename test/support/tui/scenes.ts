@@ -117,9 +117,16 @@ export function queueScene(screen: RenderedScreen): RenderedScreen {
 export function lockScene(screen: RenderedScreen): RenderedScreen {
   const base = { mode: 'x', held: 1, waiting: 0, queue: [] } as const;
   const locks: LockState[] = [
-    { ...base, name: 'file:f0', since_ms: 100, holders: [{ session: 20, client: 'w1' }] },
+    { ...base, name: 'file:f0', token: 1096, since_ms: 100, holders: [{ session: 20, client: 'w1' }] },
     {
-      ...{ ...base, name: 'deploy', since_ms: 32_000, holders: [{ session: 12, client: 'cli' }], waiting: 2 },
+      ...{
+        ...base,
+        name: 'deploy',
+        token: 118,
+        since_ms: 32_000,
+        holders: [{ session: 12, client: 'cli' }],
+        waiting: 2,
+      },
       queue: ['ci-7', 'ci-8'].map((client, nth) => ({ session: 30 + nth, client })),
     },
   ];

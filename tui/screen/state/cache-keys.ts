@@ -7,6 +7,9 @@ import { isLive, sortedNodes, staleDuration } from './selectors.js';
 
 export const NO_LEASE_TEXT = 'no lease';
 
+/** The accesses, other than a read, that leave a cache line in state E. The write can be durable, or rejected. */
+const CLEAN_ACCESSES: Partial<Record<CacheLine['cause'], string>> = { flush: 'written back', write: 'write' };
+
 export interface CacheKeyView {
   readonly key: string;
   /** The key's cache line state by node ID. A node is absent if it has not used the key recently. */
@@ -121,8 +124,7 @@ function describeLastAccess(changes: readonly CacheLineChange[]): string {
   const invalidated = changes.filter((change) => change.state === 'I' && isShownAsCopy(change)).map(({ node }) => node);
   const writer = newest.find(({ state }) => state === 'M' || state === 'E');
   if (writer !== undefined) {
-    // State E without a flush means a read or a rejected write.
-    const access = writer.state === 'M' ? 'written' : writer.cause === 'flush' ? 'written back' : 'read';
+    const access = writer.state === 'M' ? 'written' : (CLEAN_ACCESSES[writer.cause] ?? 'read');
     const description = `${access} by ${writer.node}`;
     return invalidated.length === 0 ? description : `${description}, invalid on ${invalidated.join(' ')}`;
   }

@@ -12,6 +12,7 @@ import { deadlockEvents } from './deadlock-events.js';
 import { deriveEvictions } from './eviction-events.js';
 import { selectGroups, selectModel } from './group-summaries.js';
 import { hasOwnClient, selectLocks } from './lock-rows.js';
+import { lostHoldEvents } from './lost-hold-events.js';
 import { formatDurationRoundedUp, outageEvents } from './outage-events.js';
 import { deadLetterEvents } from './queue-rows.js';
 import { QUORUM_CAUSE, quorumEvents } from './quorum-events.js';
@@ -65,6 +66,7 @@ function workloadEvents(state: ScreenState, old: NodeView | undefined, node: Nod
   if (old === node) return [];
   return [
     ...deadlockEvents(state, old, node),
+    ...lostHoldEvents(state, old, node),
     ...deriveEvictions(old?.told ?? {}, node.told).map((event) => ({ ...event, text: `${node.id} ${event.text}` })),
   ];
 }

@@ -19,6 +19,8 @@ export interface LockRow {
   readonly name: string;
   /** The strongest mode in which the lock is held, or null if it has no holder. */
   readonly mode: LockModeWord | null;
+  /** The fencing token. Absent if the node or the recording is of release 0.10.0 or earlier. */
+  readonly token?: number;
   /** The lock's holders, possibly truncated. `held` is the total number. */
   readonly holders: readonly LockPartyView[];
   readonly held: number;

@@ -5,6 +5,10 @@ import { type NodeLine, SCREEN_LIMITS, type ScreenState } from './screen-state.j
 
 /** Each node reports at its own moments, so the report of a cause can arrive this long after that of its effect. */
 const REPORT_SKEW_MS = 500;
+/** A node's invalidations get this many lines within `BURST_MS`. The last of those lines sums up the rest. */
+const INVALIDATIONS_PER_BURST = 5;
+const BURST_MS = 2000;
+const INVALIDATION_LINES_PER_NODE_MAX = 10;
 
 export function updateNodeLines(before: ScreenState, after: ScreenState): readonly NodeLine[] {
   let lines = before.nodeLines;
@@ -12,9 +16,22 @@ export function updateNodeLines(before: ScreenState, after: ScreenState): readon
     const old = ownValue(before.nodes, node.id);
     const sentences = old === node ? [] : describeNodeChanges(old, node);
     const added = sentences.map((sentence) => ({ ...sentence, node: node.id, wall: after.wall }));
-    if (added.length > 0) lines = trimToShares(added.reduce(appendBeforeEffects, lines));
+    if (added.length > 0) lines = trimToShares(added.reduce(appendLine, lines));
   }
   return lines;
+}
+
+function appendLine(lines: readonly NodeLine[], line: NodeLine): readonly NodeLine[] {
+  if (line.omitted === undefined) return appendBeforeEffects(lines, line);
+  const earlier = lines.filter(({ node, omitted }) => node === line.node && omitted !== undefined);
+  const recent = earlier.filter(({ wall, updatedAt = wall }) => line.wall - updatedAt < BURST_MS);
+  const last = recent.at(-1);
+  if (last !== undefined && (last.updatedAt !== undefined || recent.length >= INVALIDATIONS_PER_BURST)) {
+    const omitted = (last.omitted ?? 0) + 1 + line.omitted;
+    return lines.with(lines.indexOf(last), { ...last, text: line.text, omitted, updatedAt: line.wall });
+  }
+  const dropped = earlier.at(-INVALIDATION_LINES_PER_NODE_MAX);
+  return [...lines.filter((other) => other !== dropped), line];
 }
 
 /**
@@ -39,12 +56,16 @@ function isEffect(line: NodeLine, cause: NodeLine): boolean {
   return line.group === cause.group && line.rank !== null && cause.rank !== null && line.rank > cause.rank;
 }
 
-/** Drops each Raft group's oldest lines beyond its share, so that other groups cannot displace the displayed one. */
+/**
+ * Drops each Raft group's oldest lines beyond its share, so that other groups cannot displace the displayed one.
+ * Invalidations have a limit of their own.
+ */
 function trimToShares(lines: readonly NodeLine[]): readonly NodeLine[] {
   const counts = new Map<string, number>();
-  for (const { group } of lines) counts.set(group, (counts.get(group) ?? 0) + 1);
+  for (const { group, omitted } of lines) if (omitted === undefined) counts.set(group, (counts.get(group) ?? 0) + 1);
   const share = Math.floor(SCREEN_LIMITS.node_lines_max / counts.size);
-  return lines.filter(({ group }) => {
+  return lines.filter(({ group, omitted }) => {
+    if (omitted !== undefined) return true;
     const remaining = counts.get(group) ?? 0;
     counts.set(group, remaining - 1);
     return remaining <= share;

@@ -1,5 +1,6 @@
 /** Derives the sentences of a node's pane by comparing two consecutive views of that node. Pure. */
 import type { Ballot, Campaign, ForcedTimeout, ReplicaHistory } from '../../../protocol/schema/node-state.js';
+import { itemsSince } from '../../../protocol/schema/recent-items.js';
 import { translateStepDown } from '../../../protocol/wire/released-texts.js';
 import type { Tone } from '../../format/tone.js';
 import { OBSTACLE_TEXTS, REFUSAL_TEXTS } from '../../health/election-text.js';
@@ -40,6 +41,7 @@ export function describeNodeChanges(old: NodeView | undefined, node: NodeView): 
     ...(hasRestarted && node.process === null ? [nodeSentence('restarted', 'good')] : []),
     ...(isFirstReport ? [] : describeContacts(known, node)),
     ...describeFaultChange(known, node),
+    ...(isFirstReport ? [] : describeInvalidations(known, node)),
     ...nodeEvents(old, node).map(({ kind, text }) =>
       nodeSentence(
         text.startsWith(`${node.id} `) ? text.slice(node.id.length + 1) : text,
@@ -109,6 +111,14 @@ function describeFaultChange(old: NodeView | undefined, node: NodeView): NodeSen
   const [previous, current] = [old, node].map((view) => describeFaults(view?.told.faults ?? []).join(', '));
   if (previous === current) return [];
   return [current === '' ? nodeSentence('faults ended', 'good') : nodeSentence(`fault: ${current}`, 'warn')];
+}
+
+function describeInvalidations(old: NodeView | undefined, { told: { invalidations } }: NodeView): NodeSentence[] {
+  if (invalidations === undefined) return [];
+  return itemsSince(old?.told.invalidations?.count ?? 0, invalidations).map(({ key, previous, omitted }) => ({
+    ...nodeSentence(`invalidated its copy of ${key} (was ${previous})`),
+    omitted,
+  }));
 }
 
 function termSentence(

@@ -32,12 +32,15 @@ export function applyObservation(nodes: NodeViews, observation: NodeEvent, at: n
 /** Applies the supervisor's process list. Local nodes first appear here, before they are reachable. */
 export function applyProcessList(nodes: NodeViews, localNodes: readonly LocalNode[], at: number): NodeViews {
   const next: Record<string, NodeView> = {};
+  const isFirstList = Object.values(nodes).every(({ process }) => process === null);
   for (const [id, node] of Object.entries(nodes)) next[id] = { ...node, process: null };
   for (const local of localNodes.slice(0, SCREEN_LIMITS.nodes_max)) {
     const known = ownValue(next, local.id) ?? emptyNodeView(local.id, at);
     const before = ownValue(nodes, local.id)?.process;
-    const since = before?.state === local.state && before.pid === local.pid ? before.since : at;
-    const process = { state: local.state, pid: local.pid, reason: local.reason, since };
+    const isUnchanged = before?.state === local.state && before.pid === local.pid;
+    const since = isUnchanged ? before.since : at;
+    const isOlder = isUnchanged ? before.isOlder : isFirstList && known.heard === null && local.state !== 'starting';
+    const process = { state: local.state, pid: local.pid, reason: local.reason, since, ...(isOlder && { isOlder }) };
     // A restarted node's link state is unknown, even if its previous process was unreachable.
     const hasRestarted = known.link === 'down' && process.state === 'running' && since === at;
     next[local.id] = { ...known, address: local.address, process, link: hasRestarted ? 'unknown' : known.link };

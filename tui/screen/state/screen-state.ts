@@ -87,6 +87,8 @@ export interface ProcessView {
   readonly pid: number | null;
   readonly reason: string;
   readonly since: number;
+  /** True if the process already had its state when the TUI attached, so that `since` is not the state's start. */
+  readonly isOlder?: true;
 }
 
 export type EventKind = 'up' | 'down' | 'leader' | 'warn' | 'good' | 'process';
@@ -138,11 +140,15 @@ export interface NodeSentence {
   readonly tone: Tone;
   /** Among the sentences of one `group`, a cause has a lower rank than its effects. null if no order is known. */
   readonly rank: number | null;
+  /** Set for the invalidation of a cache line: the number of earlier invalidations that have no line of their own. */
+  readonly omitted?: number;
 }
 
 export interface NodeLine extends NodeSentence {
   readonly node: string;
   readonly wall: number;
+  /** Set for a line that sums up a burst of invalidations: the wall-clock time of the latest. */
+  readonly updatedAt?: number;
 }
 
 /** A line of output of an app of a batch or drill. */

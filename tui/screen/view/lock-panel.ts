@@ -13,16 +13,32 @@ export const LOCK_PANEL: LivePanel = {
     span(` ${maskSessionIds(lock.name)}`, { bold: true }),
     ...(lock.mode === null ? [dim(' not held')] : [span(` ${lock.mode}`), dim(' by '), holdersSpan(lock)]),
     ...(lock.waiting > 0 ? [span(` ${lock.waiting} waiting`, { tone: 'warn' })] : []),
+    ...(hasToken(lock) ? [dim(` token ${lock.token}`)] : []),
     span(' '),
   ]),
 };
 
-function lockColumns(width: number): PanelColumn<LockRow>[] {
+/** A narrow panel abbreviates the mode, to make room for the fencing token. */
+const SHORT_MODES = { exclusive: 'excl', update: 'upd', shared: 'shrd' } as const;
+/** The cells that a narrow panel needs for its other columns. The waiters matter more than a long token. */
+const WIDTH_WITHOUT_TOKEN = 32;
+
+function hasToken({ token, held }: LockRow): boolean {
+  return token !== undefined && held > 0;
+}
+
+function lockColumns(width: number, visible: readonly LockRow[]): PanelColumn<LockRow>[] {
+  const digits = Math.max(0, ...visible.filter(hasToken).map(({ token }) => String(token).length));
+  const showsToken = digits > 0 && width >= WIDTH_WITHOUT_TOKEN + Math.max('TOKEN'.length, digits);
+  const tokenSpan = (lock: LockRow) => (hasToken(lock) ? span(String(lock.token)) : dim('-'));
   return [
     fittedColumn('LOCK', width < 50 ? 10 : 28, (lock) => span(maskSessionIds(lock.name))),
-    figureColumn('MODE', 4, ({ mode }) => (mode === null ? dim('-') : span(mode))),
+    figureColumn('MODE', 4, ({ mode }) =>
+      mode === null ? dim('-') : span(showsToken && width < 50 ? SHORT_MODES[mode] : mode),
+    ),
     fittedColumn('HELD BY', width < 50 ? 9 : width < 100 ? 20 : 40, holdersSpan),
-    { ...figureColumn('FOR', 6, holdTimeSpan), panelWidthMin: 50 },
+    ...(showsToken ? [figureColumn('TOKEN', 'TOKEN'.length, tokenSpan)] : []),
+    { ...figureColumn('FOR', showsToken ? 4 : 6, holdTimeSpan), panelWidthMin: 50 },
     { header: width < 50 ? 'NEXT' : 'WAIT QUEUE', width: 0, cell: waitersRow },
   ];
 }

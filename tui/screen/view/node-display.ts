@@ -73,7 +73,7 @@ export interface NodeDisplay {
   readonly label: string;
   readonly tone: Tone;
   readonly description: string;
-  /** How long the node has been absent (`3s`), or when it stopped (`3s ago`); '' while it is live. */
+  /** How long an absent node has been in its condition (`3s`), or when it stopped (`3s ago`); '' while it is live. */
   readonly absenceText: string;
   /** True if the values are the last known ones of a node that is not live. */
   readonly isStale: boolean;
@@ -124,6 +124,7 @@ export function describeNode(state: ScreenState, node: NodeView, theme: Theme): 
   // Its symbol and colour stay plain, so that it does not look like a second leader of the displayed group.
   const style = condition === 'down' && node.isRefused ? REFUSED_STYLE : CONDITION_STYLES[condition];
   const stale_ms = staleDuration(state, node);
+  const since = absenceStartOf(node, condition);
   const laggingGroups = listLaggingGroups(state, node);
   const isCutFromGroup = condition === 'cut-off' || isCutFrom(state, node, group);
   const ifLive = (value: number | undefined) => (stale_ms === null ? (value ?? null) : null);
@@ -138,9 +139,9 @@ export function describeNode(state: ScreenState, node: NodeView, theme: Theme): 
     tone: style.tone,
     description: describeCondition(state, node, condition),
     absenceText:
-      stale_ms === null || condition === 'connecting'
+      stale_ms === null || since === null
         ? ''
-        : `${formatAge(stale_ms)}${ENDED_CONDITIONS.has(condition) ? ' ago' : ''}`,
+        : `${formatAge(state.now - since)}${ENDED_CONDITIONS.has(condition) ? ' ago' : ''}`,
     isStale: stale_ms !== null,
     olderPart: log === undefined ? null : findOlderPart(state, log, logs),
     term: replica?.term ?? null,
@@ -165,6 +166,13 @@ export function describeNode(state: ScreenState, node: NodeView, theme: Theme): 
     uptime: stale_ms === null && node.started !== null ? formatAge(state.now - node.started) : null,
     pid: node.process ? node.process.pid : (node.told.pid ?? null),
   };
+}
+
+/** Returns the time at which an absent node entered `condition`, or null if the TUI has not seen that happen. */
+function absenceStartOf({ process, linkSince, reportDue }: NodeView, condition: NodeDisplay['condition']) {
+  if (condition === 'down') return linkSince;
+  if (condition === 'silent') return reportDue ?? null;
+  return process?.state === condition && !process.isOlder ? process.since : null;
 }
 
 function describeCache(cache: CacheState | undefined): NodeDisplay['cache'] {
@@ -236,7 +244,7 @@ function describeCondition(state: ScreenState, node: NodeView, condition: NodeDi
     case 'leader':
       return `leader of ${group} for ${roleAge}`;
     case 'follower':
-      return describeFollower(state, replica?.leader ?? '');
+      return describeFollower(state, replica);
     case 'candidate':
       return `requesting votes in term ${term}`;
     case 'precandidate':
@@ -256,7 +264,7 @@ function describeCondition(state: ScreenState, node: NodeView, condition: NodeDi
     case 'forbidden':
       return 'status needs `read all`';
     case 'silent':
-      return `no response for ${formatDuration(state.now - (node.heard ?? state.now))}`;
+      return `no response for ${formatDuration(state.now - (absenceStartOf(node, condition) ?? state.now))}`;
     case 'down':
       if (node.isRefused) return `login: ${node.reason}`;
       return `${node.reason || 'no connection'}${isReachedByPeers(state, node.id) ? ', but peers reach it' : ''}`;
@@ -285,29 +293,21 @@ function describeResync(node: NodeView, replica: ReplicaView | undefined): strin
   return replica?.installing ? `receiving snapshot${from}` : `resyncing${from}`;
 }
 
-function describeFollower(state: ScreenState, leader: string): string {
-  if (leader === '') return 'no known leader';
+function describeFollower(state: ScreenState, replica: ReplicaView | undefined): string {
+  if (!replica?.leader) return 'no known leader';
+  const { leader, since } = replica;
   const { leader: currentLeader, leaderSince = null } = selectGroup(state, focusedGroup(state)) ?? {};
   if (currentLeader === leader && leaderSince !== null)
-    return `following ${leader} for ${formatAge(state.now - leaderSince)}`;
+    return `following ${leader} for ${formatAge(state.now - Math.max(leaderSince, since))}`;
   // A live node may have just won or lost an election without having reported that yet.
   const node = ownValue(state.nodes, leader);
   return node === undefined || isLive(state, node) ? `following ${leader}` : `no status from its leader ${leader}`;
 }
 
 function describeProcess(state: ScreenState, node: NodeView, condition: NodeDisplay['condition']): string {
-  const { process } = node;
-  const age = process ? formatDuration(state.now - process.since) : '';
-  switch (condition) {
-    case 'starting':
-      return `starting for ${age}`;
-    case 'stopping':
-      return `stopping for ${age}`;
-    case 'paused':
-      return `paused for ${age}`;
-    case 'failed':
-      return process?.reason || 'process exited unexpectedly';
-    default:
-      return `${condition} ${age} ago`;
-  }
+  if (condition === 'failed') return node.process?.reason || 'process exited unexpectedly';
+  const since = absenceStartOf(node, condition);
+  if (since === null) return condition;
+  const age = formatDuration(state.now - since);
+  return ENDED_CONDITIONS.has(condition) ? `${condition} ${age} ago` : `${condition} for ${age}`;
 }

@@ -1,5 +1,5 @@
 /** Draws what `tail` shows, newest line last: a pane for each node and one for the apps, or else one list. */
-import { formatTimeWithMs } from '../../format/format.js';
+import { formatTimeWithMs, pluralize } from '../../format/format.js';
 import type { LogLine } from '../../health/log-tail.js';
 import { formatLogMessage } from '../../health/log-view.js';
 import { displayWidth, fitToWidth, wrapText } from '../../terminal/cells.js';
@@ -9,6 +9,7 @@ import { focusedGroup, isStatusForbidden, scrolledState, sortedNodes } from '../
 import { BOX_FRAME_WIDTH, drawBox } from './box.js';
 import { type ScreenLayout, WIDE_CARD_WIDTH_MIN, widthAt } from './layout.js';
 import { FORBIDDEN_PANEL_TEXT } from './live-panel.js';
+import { maskSessionIds } from './masked-names.js';
 import { dim, joinSegments, rowWidth, type ScreenRow, span } from './row.js';
 import type { Theme } from './theme.js';
 
@@ -143,6 +144,12 @@ function toNodeLine(line: LogLine): NodeLine {
   return { node: line.node, wall: Date.parse(line.time), group: '', text: formatLogMessage(line), tone, rank: null };
 }
 
+/** The count comes first, where a long key cannot truncate it. */
+function lineText({ text, omitted }: NodeLine): string {
+  if (omitted === undefined) return text;
+  return `${omitted === 0 ? '' : `${pluralize(omitted, 'invalidation')} not shown, then `}${maskSessionIds(text)}`;
+}
+
 function lineRows(
   lines: readonly NodeLine[],
   labels: readonly ('node' | 'group')[],
@@ -159,7 +166,7 @@ function lineRows(
     ];
     const indent = [span(' '.repeat(rowWidth(prefix)))];
     const width = Math.max(1, paneWidth - BOX_FRAME_WIDTH - rowWidth(prefix));
-    return wrapText(span(line.text).text, width, LINE_ROWS_MAX).map(
+    return wrapText(span(lineText(line)).text, width, LINE_ROWS_MAX).map(
       (text, index): ScreenRow => [...(index === 0 ? prefix : indent), span(text, { tone: line.tone })],
     );
   });

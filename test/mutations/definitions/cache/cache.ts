@@ -187,8 +187,9 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: CACHE_HOST_FILE,
-        before: 'return this.#session.hasValidLease(now_ms) ? this.controller.tryHit(key, now_ms) : undefined;',
-        after: 'return this.controller.tryHit(key, now_ms);',
+        before:
+          'return this.#session.hasValidLease(now_ms) ? this.controller.tryHit(key, now_ms, isForWrite) : undefined;',
+        after: 'return this.controller.tryHit(key, now_ms, isForWrite);',
       },
       {
         file: CONTROLLER_FILE,

@@ -60,8 +60,9 @@ describe('cache writes acknowledged by a backup replica', () => {
   it('survive the loss of the owner or the backup replica, in runs that cover every cache line transition', () => {
     const settings = { flush_ms: 50, lines_max: 2 };
     const seen = runAllSeeds({ caches: 3, keys: 3, failures: true, backups: true, settings });
-    const expectedTransitions = STATE_CHANGES.filter(([, , cause]) => cause !== 'expire').map((change) =>
-      change.join(' '),
+    const expectedTransitions = STATE_CHANGES.map((change) => change.join(' ')).filter(
+      // The model has no expiry, and no read that is part of a write.
+      (name) => !name.endsWith(' expire') && name !== 'I S write',
     );
     const missing = expectedTransitions.filter((name) => !seen.has(name));
     expect(missing).to.deep.equal([]);

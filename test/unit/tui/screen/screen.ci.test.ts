@@ -62,7 +62,7 @@ describe('TUI rendering', () => {
       expectGolden(`busy-${name}`, text);
       const isWide = size.columns > 100;
       expect(text).to.match(isWide ? /jobs +212 +3 +0 +66 +34 +w1 w2 w3 \+2/ : /jobs +212 /);
-      expect(text).to.match(isWide ? /deploy +exclusive +you +32s +2: ci-7 {2}ci-8/ : /deploy .*you /);
+      expect(text).to.match(isWide ? /deploy +exclusive +you +118 +32s +2: ci-7 {2}ci-8/ : /deploy .*you /);
       expect(text).to.match(isWide ? /city +M +I +· +written by n1, invalid on n2/ : /city n1:M n2:I/);
       expect(text).to.match(isWide ? /models\/night\.bin +1\.2 GB +n1 n2 +copying to n3/ : /night\.bin/);
       expect(text).to.include('M1 E0 S0 I0');
@@ -147,7 +147,7 @@ describe('TUI rendering', () => {
         state: { cache: { ...cache, changes: [{ ...seat, state: 'E', cause }] } },
       });
     pushCacheChange('write');
-    expect(await screen.text()).to.match(/seat +E +· +· +read by n1/);
+    expect(await screen.text()).to.match(/seat +E +· +· +write by n1/);
     pushCacheChange('flush');
     expect(await screen.text()).to.match(/seat +E +· +· +written back by n1/);
   });

@@ -23,6 +23,7 @@ import { defineCommand } from '../define-command.js';
 import { markFailedNodes, PARTIAL_HELP } from '../partial-results.js';
 import { describeEviction, describeRead, runWrite, UNNAMED_COPIES_TEXT } from './cache-summaries.js';
 import { DURABILITY_FLAG, EVICTABLE_FLAG, EVICTABLE_HELP, KEY_ARGUMENT, VALUE_ARGUMENT } from './key-parameters.js';
+import { readForWrite } from './line-fetch.js';
 
 const IF_VERSION_FLAG = {
   name: 'if-version',
@@ -192,7 +193,7 @@ export const CACHE_COMMANDS = {
     async run({ arguments: { key }, flags }, call) {
       const read = flags['if-version']
         ? undefined
-        : await runWithReceipt(call, (options, cluster) => cluster.cache().entry(key, options));
+        : await runWithReceipt(call, (options, cluster) => readForWrite(cluster, key, options));
       // A missing key is deleted too, which cancels a `getOrSet()` that is loading it.
       const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
         cluster.cache().delete(key, {

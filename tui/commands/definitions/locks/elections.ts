@@ -11,6 +11,7 @@ import { WAIT_MS_MAX } from '../../../syntax/limits.js';
 import { joinShellWords } from '../../../syntax/shell-command.js';
 import { defineCommand } from '../define-command.js';
 import { followRows } from '../follow-rows.js';
+import { describeTokens } from './fence-text.js';
 import { withWaitPosition } from './lock-wait-progress.js';
 
 const ELECTION_ARGUMENT = { name: 'election', kind: 'lock', help: 'the election name' } as const;
@@ -109,8 +110,8 @@ export const ELECTION_COMMANDS = {
     },
     describeSessionEffect: ({ arguments: { election } }) =>
       advice`a leader resigns when its session ends. To lead while a program runs, use ${suggestInShell(`with-lock ${joinShellWords([election])} --note <value> -- <program>`)}`,
-    successText: ({ election }) =>
-      advice`you lead ${election} until ${suggest(`resign ${formatValue(election)}`)} or exit`,
+    successText: ({ election, token }) =>
+      advice`you lead ${election} until ${suggest(`resign ${formatValue(election)}`)} or exit; ${describeTokens([{ lock: election, token }])}`,
     canBlock: true,
   }),
   resign: defineCommand({

@@ -22,6 +22,7 @@ import { formatList } from '../../../syntax/names.js';
 import { joinShellWords } from '../../../syntax/shell-command.js';
 import { fetchClientNames } from '../cluster/list-sessions.js';
 import { defineCommand } from '../define-command.js';
+import { describeTokens } from './fence-text.js';
 import { decodeLockMode, findLock, type LockListRow, listLocks, listWaits, withModeNames } from './lock-pages.js';
 import { withWaitPosition } from './lock-wait-progress.js';
 import { drawWaitGraph, type WaitGraphEdge, type WaitGraphOwner } from './wait-graph.js';
@@ -177,7 +178,7 @@ export const LOCK_COMMANDS = {
     },
     describeSessionEffect: ({ arguments: { lock, mode } }) =>
       advice`only the session that holds a lock can convert it. To hold it while a program runs, use ${suggestInShell(`with-lock ${joinShellWords([lock])} --mode ${LOCK_MODE_WORDS[mode]} -- <program>`)}`,
-    successText: ({ lock, mode }) => `converted: ${describeHold(lock, mode)}`,
+    successText: (held) => `converted: ${describeHold(held.lock, held.mode)}; ${describeTokens([held])}`,
     canBlock: true,
   }),
   holds: defineCommand({
@@ -427,9 +428,10 @@ function describeAcquired(
   const [summary, release] = Array.isArray(held)
     ? [describeHolds(held), 'you release them']
     : [describeHold(first, held.mode), suggest(`release ${formatValue(first)}`)];
+  const tokens = describeTokens([held].flat());
   if (flags.hold !== undefined && Number.isFinite(flags.hold))
-    return advice`${summary} for ${formatDuration(flags.hold)}, or until ${release}`;
-  return advice`${summary} until ${release} or exit`;
+    return advice`${summary} for ${formatDuration(flags.hold)}, or until ${release}; ${tokens}`;
+  return advice`${summary} until ${release} or exit; ${tokens}`;
 }
 
 function describeHold(lock: string, mode: LockMode | null): string {

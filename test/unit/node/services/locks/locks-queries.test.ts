@@ -41,7 +41,7 @@ describe('lock queries', () => {
     expect(recent.map(({ name }) => name)).to.deep.equal(['old', 'k7', 'k6', 'k5', 'k4', 'k3', 'k2', 'k1']);
     const [holder, waiter] = [a, b].map(({ session }) => ({ session, mode: EXCLUSIVE }));
     const expected = { mode: EXCLUSIVE, held: 1, holders: [holder], waiting: 1, queue: [waiter] };
-    expect(recent[0]).to.deep.equal({ name: 'old', ...expected, since });
+    expect(recent[0]).to.deep.equal({ name: 'old', ...expected, since, token: group.findLock('old')?.token });
   });
 
   it("reports how long a lock stays unavailable (the lock delay) after its holder's session expired", () => {

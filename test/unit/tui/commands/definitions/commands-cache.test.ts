@@ -1,5 +1,6 @@
 /** Tests the cache commands of the CLI, and the library calls that they make. */
 import { expect } from 'chai';
+import type { CacheHandle } from '../../../../../protocol/client/cache/cache-handle.js';
 import type { Cache, CacheEntry, CallOptions, WriteOptions } from '../../../../../protocol/client/types.js';
 import { ConcordError } from '../../../../../protocol/errors.js';
 import { renderJson } from '../../../../../tui/commands/runtime/render.js';
@@ -13,8 +14,9 @@ describe('CLI cache commands', () => {
   it('passes --if-version of `write` and `del` to the library', async () => {
     const calls: [string, number | undefined][] = [];
     const written = { version: 4, state: 'M', durability: 'memory' } as const;
-    const cache: Partial<Cache> = {
+    const cache: Partial<CacheHandle<unknown>> = {
       entry: async () => CACHE_ENTRY,
+      readForWrite: async () => CACHE_ENTRY,
       set: async (key, _value, options: WriteOptions = {}) => {
         calls.push([key, options.ifVersion]);
         return written;
@@ -51,13 +53,13 @@ describe('CLI cache commands', () => {
         const { durability = 'quorum' } = options;
         return { version: 3, state: durability === 'memory' ? 'M' : 'I', durability } as const;
       };
-      const cache = stub<Cache>({
+      const cache = stub<CacheHandle<unknown>>({
         set: write,
         cas: write,
         delete: write,
         incrementWithTtl: (...parameters) => write(...parameters).then(() => ({ value: 12, ttl_ms: 1 })),
         expire: (...parameters) => write(...parameters).then(() => true),
-        entry: async (_key, options = {}) => {
+        readForWrite: async (_key, options = {}) => {
           reads.push(options);
           return fetch();
         },
@@ -158,8 +160,8 @@ describe('CLI cache commands', () => {
 
   it('reports that `del` found no such key, because the key may be mistyped', async () => {
     const deleted: string[] = [];
-    const cache: Partial<Cache> = {
-      entry: async (key) => (key === 'seat' ? (CACHE_ENTRY as never) : undefined),
+    const cache: Partial<CacheHandle<unknown>> = {
+      readForWrite: async (key) => (key === 'seat' ? (CACHE_ENTRY as never) : undefined),
       delete: async (key) => {
         deleted.push(key);
         return { version: 4, state: 'M', durability: 'memory' };
@@ -175,7 +177,7 @@ describe('CLI cache commands', () => {
 
   it('lists the first page of `keys` with a prefix, and suggests the command for the next page', async () => {
     const all = ['user:1', 'user:2', 'user:30'];
-    const cache: Partial<Cache> = {
+    const cache: Partial<CacheHandle<unknown>> = {
       async *keys(prefix: string = '', { after = '' }: Parameters<Cache['keys']>[1] = {}) {
         yield* all.filter((key) => key.startsWith(prefix) && key > after);
       },

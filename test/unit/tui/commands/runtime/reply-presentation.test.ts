@@ -15,10 +15,28 @@ describe('success message of a command', () => {
       { queue: 'jobs', id: 3, duplicate: true },
       'duplicate of message 3 in queue jobs: nothing was added',
     ],
-    ['acquire deploy', acquireResult, 'you hold deploy exclusively until `release deploy` or exit'],
-    ['try deploy --hold 1m', acquireResult, 'you hold deploy exclusively for 1m 00s, or until `release deploy`'],
+    [
+      'acquire deploy',
+      acquireResult,
+      'you hold deploy exclusively until `release deploy` or exit; fencing token deploy:8',
+    ],
+    [
+      'try deploy --hold 1m',
+      acquireResult,
+      'you hold deploy exclusively for 1m 00s, or until `release deploy`; fencing token deploy:8',
+    ],
     // A suggested command quotes the name if necessary, so that it can be typed as shown.
-    ['acquire "a lock"', acquireResult, 'you hold a lock exclusively until `release "a lock"` or exit'],
+    [
+      'acquire "a lock"',
+      { ...acquireResult, lock: 'a lock' },
+      'you hold a lock exclusively until `release "a lock"` or exit; fencing token "a lock:8"',
+    ],
+    ['convert deploy x', acquireResult, 'converted: you hold deploy exclusively; fencing token deploy:8'],
+    [
+      'campaign cron me',
+      { election: 'cron', token: 8 },
+      'you lead cron until `resign cron` or exit; fencing token cron:8',
+    ],
     [
       'queue "a queue" pause',
       { queue: 'a queue' },
@@ -30,7 +48,7 @@ describe('success message of a command', () => {
         { ...acquireResult, lock: 'a', mode: 's' },
         { ...acquireResult, lock: 'b' },
       ],
-      'you hold a (shared) and b (exclusive) until you release them or exit',
+      'you hold a (shared) and b (exclusive) until you release them or exit; fencing tokens a:8 b:8',
     ],
     ['release deploy', { lock: 'deploy', held: 0 }, 'released deploy'],
     ['release deploy', { lock: 'deploy', held: 1 }, 'you still hold deploy: release it 1 more time'],
