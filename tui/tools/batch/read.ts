@@ -107,7 +107,9 @@ function compileContents(value: unknown, context: Omit<CompileContext, 'hasDropp
   }
   const result = batchSchema.safeParse(value);
   if (result.success) return compileBatch(result.data, { ...context, hasDroppedParts: false });
-  for (const issue of result.error.issues) addIssue(issue, source, errors);
+  // A misspelled key comes before the error that the correct key is missing, if both have the same position.
+  const rankOf = ({ code }: z.core.$ZodIssue) => Number(code !== 'unrecognized_keys');
+  for (const issue of result.error.issues.toSorted((a, b) => rankOf(a) - rankOf(b))) addIssue(issue, source, errors);
   const repaired = patchSchemaErrors(value, result.error.issues);
   return repaired && compileBatch(repaired.raw, { ...context, hasDroppedParts: repaired.hasDroppedParts });
 }
