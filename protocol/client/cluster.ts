@@ -34,6 +34,7 @@ import { copyArgument } from './session/calls/request-body.js';
 import { fullResponse } from './session/calls/results.js';
 import { type ClientSettings, ClusterConnection } from './session/connection.js';
 import { ConnectionMonitor } from './session/connection-monitor.js';
+import type { CommandWaitListener } from './session/lanes/wait-verifier.js';
 import { checkInterval, NodeObservers } from './session/observe.js';
 import { asListener, withSurplus } from './session/option-names.js';
 import { ping } from './session/ping.js';
@@ -114,6 +115,11 @@ export class Client implements Cluster {
   /** Time until the session can expire. Used by the `with-lock` command, and not part of the public `Cluster`. */
   get leaseRemaining_ms(): number {
     return this.#connection.session.leaseRemaining_ms;
+  }
+
+  /** Used by a prompt with several clients, and not part of the public `Cluster`. */
+  set onCommandWait(listener: CommandWaitListener) {
+    this.#connection.session.onCommandWait = listener;
   }
 
   /** The running queue workers. Used by the simulator to end a killed client, and not part of the public `Cluster`. */

@@ -135,6 +135,7 @@ async function runOneBatch(batch: Batch, given: GlobalOptions, pause: StepPause 
     totals = await runBatchWithApps(batch, sessions.apps, {
       context: (client) => sessions.context(client),
       vanish: (client) => sessions.vanish(client),
+      clients: sessions.clients,
       report: (stepResult) => {
         cases.add(stepResult);
         const format = options.json ? formatStepJson : pause ? formatSteppedResult : formatStep;

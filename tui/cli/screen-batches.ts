@@ -198,6 +198,7 @@ async function showBatch(
   const totals = await runBatchWithApps(batch, sessions.apps, {
     context: (client) => sessions.context(client),
     vanish: (client) => sessions.vanish(client),
+    clients: sessions.clients,
     // The step of another client must not replace the instruction to press Enter.
     onStepStart: (line) => !isPaused && startStep(console, line),
     report: (step) => {

@@ -12,39 +12,10 @@ import { noNodeRunningError } from '../supervisor/no-node-running.js';
 import { ReconnectingSupervisor } from '../supervisor/reconnecting-supervisor.js';
 import type { FaultMode, LocalNode, Supervisor } from '../supervisor/types.js';
 import { AdviceError, advice, type CommandPlace, suggestInShell } from '../syntax/advice.js';
-import type { CommandContext } from './command-call.js';
+import { ClientSessions, type PromptContext } from './client-sessions.js';
+import { Lazy } from './lazy.js';
 import { OwnLocks } from './own-locks.js';
 import { TargetSelection } from './selection.js';
-
-/** A lazily opened resource that all callers share. If opening fails, the next caller retries. */
-export class Lazy<T> {
-  readonly #open: () => Promise<T>;
-  #opening: Promise<T> | null = null;
-  #value: T | undefined;
-
-  constructor(open: () => Promise<T>) {
-    this.#open = open;
-  }
-
-  get value(): T | undefined {
-    return this.#value;
-  }
-
-  get(): Promise<T> {
-    this.#opening ??= this.#openAndCache();
-    return this.#opening;
-  }
-
-  async #openAndCache(): Promise<T> {
-    try {
-      this.#value = await this.#open();
-      return this.#value;
-    } catch (error) {
-      this.#opening = null;
-      throw error;
-    }
-  }
-}
 
 export interface ClusterHandleOptions {
   /** Addresses "host:port"; empty for the local cluster. */
@@ -81,7 +52,9 @@ const LOCAL_CONNECT_TIMEOUT_MS = 30_000;
 
 /** The connections of a CLI or TUI process: to the cluster, and to the supervisor of local nodes. */
 export class ClusterHandle {
-  readonly context: CommandContext;
+  readonly context: PromptContext;
+  /** The sessions of lines such as `bob: acquire a`. */
+  readonly clients: ClientSessions;
   readonly loginEnv: ReturnType<typeof createLoginEnv>;
   /** Set before connecting, by a command that can block its event loop for seconds while it holds a lock. */
   needsKeepaliveThread = false;
@@ -96,7 +69,9 @@ export class ClusterHandle {
     const { timeout_ms, explicit_timeout_ms, readonly, follow, connect, login = { by: 'variable' } } = options;
     // Local nodes need no authentication.
     this.loginEnv = connect.length > 0 ? createLoginEnv(login) : { env: realEnv(), secretTemplate: null };
+    this.clients = this.createClientSessions();
     this.context = {
+      clients: this.clients,
       secretTemplate: this.loginEnv.secretTemplate,
       cluster: () => this.#cluster.get(),
       supervisor: () => this.#supervisor.get(),
@@ -122,6 +97,11 @@ export class ClusterHandle {
       : [];
   }
 
+  /** The sessions use this handle's login and options. The caller must close them. */
+  createClientSessions(): ClientSessions {
+    return new ClientSessions(() => this.context, this.loginEnv.env, this.#options);
+  }
+
   /** Starts connecting before the first command. If that fails, the first command gets the error. */
   preconnect(): void {
     this.#cluster.get().catch(() => {});
@@ -129,7 +109,7 @@ export class ClusterHandle {
 
   /** Closes the open connections. A connection that is still being opened ends with the process. */
   async close(): Promise<void> {
-    await this.cluster?.close();
+    await Promise.all([this.clients.close(), this.cluster?.close()]);
     await this.supervisor?.detach();
   }
 

@@ -28,6 +28,9 @@ const replayedProcesses = new WeakMap<Cluster, string>();
 /** Acknowledges the messages of a reply that was written, and otherwise returns them to their queue. */
 export type SettleMessages = (isWritten: boolean) => Promise<void>;
 
+/** Called when a command waits in the cluster. `isStillWaiting` is absent if the cluster cannot confirm that later. */
+export type WaitListener = (isStillWaiting?: () => Promise<boolean>) => void;
+
 export interface CommandContext {
   /** Resolves when the cluster is connected. @throws ConcordError if it cannot be reached or started */
   cluster(): Promise<Cluster>;
@@ -37,6 +40,8 @@ export interface CommandContext {
   /** The TLS name and CA ID that new users' secrets inherit. null or absent if authentication is disabled. */
   readonly secretTemplate?: SecretTemplate | null;
   readonly locks: OwnLocks;
+  /** Set by a prompt, whose next line can start while the command waits. */
+  readonly onWait?: WaitListener | undefined;
   /** Receives progress messages of a long command, one line at a time. */
   readonly onProgress?: (text: string) => void;
   /** Receives a live progress line. Each text replaces the previous one, and '' clears the display. */
@@ -162,6 +167,8 @@ export class CommandCall {
   readonly notes = new Set<string>();
   /** The size of the job data that the command sends, which extends its default timeout. */
   uploadBytes = 0;
+  /** True for a command that declares `canBlock`. The waits of other commands end without any other client. */
+  canBlock = false;
   #lastProgressText = '';
 
   constructor(
@@ -230,6 +237,11 @@ export class CommandCall {
     }
   }
 
+  /** `cluster()` reports the waits of logged commands. A command that waits in another way must call this itself. */
+  get onWait(): WaitListener | undefined {
+    return this.#context.onWait;
+  }
+
   updateMeter(text: string): void {
     this.#context.onMeter?.(text);
   }
@@ -257,6 +269,7 @@ export class CommandCall {
   async cluster(): Promise<Cluster> {
     const cluster = await this.awaitOrCancel(this.#context.cluster(), true);
     if (this.#command.node !== null) requireNode(this.#command.node, cluster.members);
+    if (this.canBlock && this.onWait !== undefined && cluster instanceof Client) cluster.onCommandWait = this.onWait;
     return cluster;
   }
 

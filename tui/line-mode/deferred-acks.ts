@@ -15,9 +15,10 @@ export async function executeWithDeferredAck(
   command: ParsedCommand,
   context: CommandContext,
   signal: AbortSignal,
+  execute = executeCommand,
 ): Promise<{ readonly reply: Reply; readonly finish?: FinishRemoval }> {
   const settlements: SettleMessages[] = [];
-  const reply = await executeCommand(command, { ...context, deferAck: (settle) => settlements.push(settle) }, signal);
+  const reply = await execute(command, { ...context, deferAck: (settle) => settlements.push(settle) }, signal);
   const settleAll = (isWritten: boolean) => Promise.all(settlements.map((settle) => settle(isWritten)));
   if (!reply.ok) await settleAll(false);
   if (!reply.ok || settlements.length === 0) return { reply };

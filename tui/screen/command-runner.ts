@@ -1,11 +1,16 @@
-/** Runs the TUI's command lines one at a time, with a bounded queue, confirmation and cancellation. */
+/** Runs the TUI's command lines, one at a time for each client, with a bounded queue, confirmation and cancellation. */
 import { addAbortListener } from 'node:events';
 import { ConcordError } from '../../protocol/errors.js';
 import { ownValue } from '../../protocol/util/records.js';
+import { clientOf } from '../commands/parser/client-prefix.js';
 import { isBlankLine, type ParsedCommand, tryParseCommand } from '../commands/parser/index.js';
+import { listKilled } from '../commands/runtime/prompt-clients.js';
 import type { Reply } from '../commands/runtime/reply.js';
+import { RunningLines } from '../commands/runtime/running-lines.js';
 import { pluralize } from '../format/format.js';
 import { formatNames } from '../syntax/names.js';
+import { systemClock } from '../terminal/environment.js';
+import type { FrameClock } from '../terminal/frame-writer.js';
 import {
   bindLines,
   changesOnlyView,
@@ -15,6 +20,7 @@ import {
   usesCluster,
   type WaitingLine,
 } from './line-binding.js';
+import { findStartable, TYPED_LINE_DELAY_MS } from './line-order.js';
 import type { ScreenContext, TaskControls } from './screen-context.js';
 import { shortenLine } from './state/output-reducer.js';
 import type { ScreenAction } from './state/reducer.js';
@@ -45,7 +51,7 @@ interface RunningCommand {
   readonly id: number;
   readonly controller: AbortController;
   readonly forceStop: AbortController;
-  /** True once a task has called `acceptLines`. */
+  /** False while a task has not called `acceptLines`. */
   acceptsLines: boolean;
 }
 
@@ -61,8 +67,13 @@ export class CommandRunner {
   #running: RunningCommand | null = null;
   /** A task that blocks the queue only until it accepts lines. */
   #beside: RunningCommand | null = null;
-  /** Commands that change only the view, and so have not waited for the running command. */
+  /** Commands that have not waited for the running command, such as `help` and `status`. */
   readonly #ahead = new Set<RunningCommand>();
+  /** The running commands of the named clients, oldest first. */
+  readonly #commandByClient = new Map<string, RunningCommand>();
+  readonly #runningLines: RunningLines;
+  readonly #clock: FrameClock;
+  #delayTimer: { cancel(): void } | undefined;
   readonly #tasks = new Set<Promise<Reply>>();
   #onAnswer: ((isConfirmed: boolean) => void) | null = null;
   /** Continues a task that has called `awaitEnter`. */
@@ -77,7 +88,10 @@ export class CommandRunner {
     quit: () => void,
     onReply: (id: number) => void,
     screenCommands?: ScreenCommands,
+    clock: FrameClock = systemClock,
   ) {
+    this.#clock = clock;
+    this.#runningLines = new RunningLines(() => this.#runNext(), clock);
     this.#context = context;
     this.#store = store;
     this.#quit = quit;
@@ -152,10 +166,20 @@ export class CommandRunner {
     for (const command of [running, ...this.#ahead]) this.#abort(command);
   }
 
+  /** Like `cancel`, for the newest command of a named client. Returns false if there is none. */
+  cancelClient(): boolean {
+    const newest = [...this.#commandByClient.values()].findLast(({ controller }) => !controller.signal.aborted);
+    if (newest === undefined) return false;
+    this.#clearQueue();
+    this.#abort(newest);
+    return true;
+  }
+
   /** Cancels all commands. Resolves with the replies of the tasks among them, once those have cleaned up. */
   stop(): Promise<readonly Reply[]> {
     this.#clearQueue();
-    for (const command of [this.#running, this.#beside, ...this.#ahead]) this.#abort(command);
+    for (const command of [this.#running, this.#beside, ...this.#ahead, ...this.#commandByClient.values()])
+      this.#abort(command);
     return Promise.all(this.#tasks);
   }
 
@@ -186,7 +210,7 @@ export class CommandRunner {
 
   /** Quits, asking first if quitting would stop nodes that other clients use. `line` is the `exit` command, if any. */
   requestQuit(line: QueuedLine | null = null): void {
-    const text = quitConfirmationText(this.#store.get(), this.#context.nodesStoppedOnExit(), this.#tasks.size > 0);
+    const text = quitConfirmationText(this.#store.get(), this.#context, this.#tasks.size > 0);
     if (text === null) {
       this.#quit();
       return;
@@ -201,6 +225,10 @@ export class CommandRunner {
 
   get #nextLine(): QueuedLine | undefined {
     return this.#queue.find(({ heldFor }) => heldFor === undefined);
+  }
+
+  get #isOwnSessionBusy(): boolean {
+    return this.#running !== null || this.#ahead.size > 0;
   }
 
   get #hasDraft(): boolean {
@@ -235,16 +263,26 @@ export class CommandRunner {
   }
 
   #runNext(): void {
+    const now = this.#clock.now();
     this.#startQueued();
+    this.#delayTimer?.cancel();
+    const { activeSince } = this.#runningLines;
+    const delay_ms = activeSince === null ? 0 : activeSince + TYPED_LINE_DELAY_MS - now;
+    if (delay_ms > 0 && this.#queue.length > 0) this.#delayTimer = this.#clock.after(delay_ms, () => this.#runNext());
     const paste = this.#queue.find((queued) => queued.paste)?.paste;
     if (paste !== undefined && !this.#store.get().question) this.#askAboutPaste(paste);
   }
 
   #startQueued(): void {
     // No command starts while a confirmation is open. `resolveConfirmation` resumes the queue.
-    while (!this.#running && this.#ahead.size === 0 && !this.#store.get().question) {
-      const queued = this.#nextLine;
-      if (!queued || queued.paste) return;
+    while (this.#running?.acceptsLines !== false && !this.#store.get().question) {
+      const { activeSince } = this.#runningLines;
+      const queued = findStartable(this.#queue, {
+        busy: [...this.#commandByClient.keys(), ...(this.#isOwnSessionBusy ? [undefined] : [])],
+        clients: this.#context.clients?.names ?? [],
+        active_ms: activeSince === null ? null : this.#clock.now() - activeSince,
+      });
+      if (!queued) return;
       // The browser would take the rest of a half-typed line as its own keys.
       if (this.#hasDraft && opensBrowser(queued)) return;
       const isViewCommand = Boolean(this.#screenCommands?.viewCommands.parse(queued.line));
@@ -270,7 +308,9 @@ export class CommandRunner {
     }
     const question = queued.isConfirmed ? null : this.#context.confirmationFor(queued.line);
     if (question === null) {
-      void this.#run(queued);
+      const client = clientOf(queued.line);
+      if (client !== undefined) void this.#runAsClient(client, queued);
+      else void (this.#isOwnSessionBusy ? this.#runAhead(queued) : this.#run(queued));
       return;
     }
     this.#store.dispatch({ kind: 'output', change: { do: 'asked', id: queued.id } });
@@ -286,7 +326,9 @@ export class CommandRunner {
     const text = `Run ${pluralize(lines.length, 'pasted line')}?`;
     const pasted = this.#queue.filter((queued) => queued.paste === paste);
     this.#ask({ purpose: 'paste', text, line: '', lines }, pasted, (isConfirmed) => {
-      this.#queue = this.#queue.map((queued) => (queued.paste === paste ? { ...queued, paste: undefined } : queued));
+      this.#queue = this.#queue.map((queued) =>
+        queued.paste === paste ? { ...queued, paste: undefined, wasPasted: true } : queued,
+      );
       if (isConfirmed) for (const line of lines) this.#context.history.add(line);
       else this.#restoreDraft(paste, pasted[0]?.meantFor);
     });
@@ -331,14 +373,23 @@ export class CommandRunner {
     // A replay takes over the screen, which a running task or a queued line can need too.
     if (this.#screenCommands?.taskFor(line) && this.#tasks.size + this.#queue.length > 0) return false;
     this.#queue = keepSelection(this.#queue, line, this.#context.view);
-    void this.#runAhead(line);
+    void this.#runAhead({ id: this.#addEntry(line), line });
     return true;
   }
 
-  async #runAhead(line: string): Promise<void> {
-    const command = createRunningCommand(this.#addEntry(line));
+  async #runAsClient(client: string, queued: QueuedLine): Promise<void> {
+    const command = createRunningCommand(queued.id);
+    this.#commandByClient.set(client, command);
+    const reply = await this.#execute(queued, command);
+    this.#commandByClient.delete(client);
+    this.#finish(command.id, reply);
+    this.#runNext();
+  }
+
+  async #runAhead(queued: QueuedLine): Promise<void> {
+    const command = createRunningCommand(queued.id);
     this.#ahead.add(command);
-    const reply = await this.#execute({ line }, command);
+    const reply = await this.#execute(queued, command);
     this.#ahead.delete(command);
     this.#finish(command.id, reply, true);
     this.#runNext();
@@ -407,10 +458,13 @@ export class CommandRunner {
   #execute({ line, selection }: WaitingLine, command: RunningCommand): Promise<Reply> {
     const controls = this.#start(command);
     const task = this.#screenCommands?.taskFor(line);
-    const replied = task
-      ? this.#runTask(task, controls)
-      : this.#context.execute(line, controls.signal, controls.onProgress, selection);
-    return replied.catch((error) => internalErrorReply(line, error));
+    command.acceptsLines = !task;
+    if (task) return this.#runTask(task, controls).catch((error) => internalErrorReply(line, error));
+    const { onWait, end } = this.#runningLines.start();
+    return this.#context
+      .execute(line, controls.signal, controls.onProgress, selection, onWait)
+      .catch((error) => internalErrorReply(line, error))
+      .finally(end);
   }
 
   #start(command: RunningCommand): TaskControls {
@@ -446,6 +500,8 @@ export class CommandRunner {
   #finish(id: number, reply: Reply, isLast = this.#nextLine === undefined): void {
     this.#store.dispatch({ kind: 'output', change: { do: 'replied', id, reply: addPanelHint(reply) } });
     this.#store.dispatch({ kind: 'session', session: this.#context.session(), heldLocks: this.#context.heldLocks() });
+    for (const name of listKilled(reply))
+      this.#clearQueue((queued) => queued.id < id && clientOf(queued.line) === name);
     if (isLast) this.#onReply(id);
   }
 
@@ -485,9 +541,10 @@ function internalErrorReply(command: string, cause: unknown): Reply {
 }
 
 /** The last client to quit stops the local nodes. Returns a warning if other clients are connected to them, or null. */
-function quitConfirmationText(state: ScreenState, nodeIds: readonly string[], isBatchRunning: boolean): string | null {
-  const others = countOtherClients(state, nodeIds);
-  if (others === 0) return null;
+function quitConfirmationText(state: ScreenState, context: ScreenContext, isBatchRunning: boolean): string | null {
+  const nodeIds = context.nodesStoppedOnExit();
+  const others = countOtherClients(state, nodeIds) - (context.clients?.connectedCount ?? 0);
+  if (others <= 0) return null;
   // The clients of a batch cannot be told apart from other clients.
   if (isBatchRunning)
     return `Quitting cancels the running drill or batch, and stops ${formatNames(nodeIds)}. Quit anyway?`;

@@ -321,14 +321,14 @@ export class InputHandler {
     else this.#edit({ do: 'type', text: '\t' });
   }
 
-  /** Ctrl-C cancels the running command, or else clears the line. A repeat on an empty line shows how to quit. */
+  /** Ctrl-C cancels the prompt's own command, clears the line, or cancels a client's command. Otherwise a repeat shows how to quit. */
   #onCtrlC(): void {
     const { runner } = this.#deps;
     if (runner.isBusy) {
       runner.cancel();
     } else if (this.#state.editor.line.text !== '') {
       this.#edit({ do: 'clear' });
-    } else {
+    } else if (!runner.cancelClient()) {
       this.#ctrlCCount += 1;
       if (this.#ctrlCCount >= 2) this.#showNote('To quit, press ^D or type exit.', 'plain');
     }

@@ -23,6 +23,8 @@ export interface WaitingLine {
   readonly meantFor?: string | undefined;
   /** The paste that contains the line, until the user has confirmed it. */
   readonly paste?: Paste | undefined;
+  /** True if the line is part of a paste that the user has confirmed. */
+  readonly wasPasted?: true;
 }
 
 /** The commands that act on the TUI as a whole, and so do not follow a drill to its cluster. */
@@ -47,14 +49,16 @@ export function bindLines<T extends WaitingLine>(
 
 export function changesOnlyView(line: string): boolean {
   const command = tryParseCommand(line);
-  return command !== null && getCommandDefinition(command.word).changesOnlyView === true;
+  return (
+    command !== null && command.client === undefined && getCommandDefinition(command.word).changesOnlyView === true
+  );
 }
 
 /** True if the line reads or changes the displayed cluster. */
 export function usesCluster(line: string): boolean {
   const command = tryParseCommand(line);
   if (command?.word === 'drill') return command.flags.here === true;
-  return command !== null && command.effect !== 'none';
+  return command !== null && (command.effect !== 'none' || command.client !== undefined);
 }
 
 /** Keeps the current selection for the waiting lines, if `line` is a `use` or `focus` that runs ahead of them. */

@@ -2,9 +2,11 @@
 
 import { Client } from '../../protocol/client/cluster.js';
 import type { NodeEvent } from '../../protocol/client/types.js';
+import { clientOf } from '../commands/parser/client-prefix.js';
 import { addYesFlag, needsConfirmation } from '../commands/parser/confirm.js';
 import { complete, type ParsedCommand, tryParseCommand, usageForLine } from '../commands/parser/index.js';
 import { describeLoss, executeLine } from '../commands/runtime/execute.js';
+import { executeAtPrompt } from '../commands/runtime/prompt-clients.js';
 import type { ClusterHandle } from '../connection/cluster-handle.js';
 import { describeLockEvent } from '../connection/own-locks.js';
 import { TargetSelection } from '../connection/selection.js';
@@ -27,7 +29,7 @@ export interface ScreenOptions {
 
 export function createLiveContext(handle: ClusterHandle, options: ScreenOptions): ScreenContext {
   const { context } = handle;
-  const { supervisor } = handle;
+  const { supervisor, clients } = handle;
   const recording = new Recording();
   const exportRecording = () => {
     recording.focus = context.view.focus;
@@ -56,17 +58,31 @@ export function createLiveContext(handle: ClusterHandle, options: ScreenOptions)
           },
         }),
     cluster: () => context.cluster(),
+    clients,
     names() {
       const members = handle.cluster?.members ?? supervisor?.nodes ?? [];
       const nodes = members
         .map((member) => member.id)
         .filter((id) => id !== '')
         .sort(compareNames);
-      return { nodes, groups: handle.cluster?.groups ?? [], heldLocks: context.locks.names };
+      return {
+        nodes,
+        groups: handle.cluster?.groups ?? [],
+        heldLocks: context.locks.names,
+        heldLocksByClient: clients.heldLocksByClient,
+      };
     },
     session: () => handle.cluster?.session ?? { id: 0, state: 'none' },
     heldLocks: () => context.locks.names,
-    onNotice: (listener) => context.locks.onEvent((event) => listener(describeLockEvent(event))),
+    onNotice(listener) {
+      const cleanups = [
+        context.locks.onEvent((event) => listener(describeLockEvent(event))),
+        clients.onNotice(listener),
+      ];
+      return () => {
+        for (const stop of cleanups) stop();
+      };
+    },
     confirmationFor: (line) => confirmationFor(tryParseCommand(line)),
     async readCountedConfirmation(line) {
       const command = tryParseCommand(line);
@@ -76,11 +92,12 @@ export function createLiveContext(handle: ClusterHandle, options: ScreenOptions)
         (await describeLoss(command, context, new AbortController().signal));
       return effect && `${shortenLine(line.trim())}: ${effect}; ${describeFinality(command)}`;
     },
-    isQuitCommand: (line) => tryParseCommand(line)?.word === 'exit',
-    execute(line, signal, onProgress, selection = {}) {
+    isQuitCommand: (line) => clientOf(line) === undefined && tryParseCommand(line)?.word === 'exit',
+    execute(line, signal, onProgress, selection = {}, onWait = undefined) {
       const isOverridden = Object.keys(selection).length > 0;
       const view = isOverridden ? Object.assign(new TargetSelection(), context.view, selection) : context.view;
-      return executeLine(line, { ...context, view, onProgress, onMeter: onProgress, exportRecording }, signal);
+      const lineContext = { ...context, view, onProgress, onMeter: onProgress, onWait, exportRecording };
+      return executeLine(line, lineContext, signal, executeAtPrompt);
     },
     nodesStoppedOnExit: () => handle.nodesStoppedOnExit,
     close: () => handle.close(),

@@ -2,7 +2,8 @@
 import type { Cluster, NodeEvent, SessionInfo } from '../../protocol/client/types.js';
 import type { Completion, CompletionNames, ParsedCommandOf } from '../commands/parser/index.js';
 import type { Reply } from '../commands/runtime/reply.js';
-import type { CommandOutcome } from '../connection/command-call.js';
+import type { ClientSessions } from '../connection/client-sessions.js';
+import type { CommandOutcome, WaitListener } from '../connection/command-call.js';
 import type { GroupDisplay } from '../connection/selection.js';
 import type { LocalNode } from '../supervisor/types.js';
 import type { Recording } from './recording/recording.js';
@@ -91,6 +92,8 @@ export interface ScreenContext {
   watchProcesses?(listener: (nodes: readonly LocalNode[]) => void): () => void;
   /** Resolves with the connection that the browser reads from. Absent in a replay. */
   cluster?(): Promise<Cluster>;
+  /** The named clients of the prompt. Absent in a replay. */
+  readonly clients?: Pick<ClientSessions, 'names' | 'connectedCount'>;
   names(): CompletionNames;
   session(): SessionInfo;
   heldLocks(): readonly string[];
@@ -110,6 +113,7 @@ export interface ScreenContext {
     signal: AbortSignal,
     onProgress: (text: string) => void,
     selection?: SelectionChoice,
+    onWait?: WaitListener,
   ): Promise<Reply>;
   /** Runs `drill` or `run`. Absent in a replay and in the view of a drill. @throws ConcordError */
   runBatch?(command: BatchCommand, console: BatchConsole): Promise<CommandOutcome>;

@@ -19,6 +19,7 @@ import type { HopTracer } from './calls/hop-tracer.js';
 import { type Queries, Query } from './calls/query.js';
 import { decodeReply, retryActionFor } from './calls/retry-policy.js';
 import { KeepaliveBridge } from './keepalive-bridge.js';
+import type { CommandWaitListener } from './lanes/wait-verifier.js';
 import type { SessionInfo } from './types.js';
 
 const KEEPALIVES_PER_TTL = 3;
@@ -58,6 +59,7 @@ export interface SessionWatcher {
 export class Session {
   /** How often a lease has run out, as it does in an outage. */
   suspensionCount = 0;
+  onCommandWait: CommandWaitListener | undefined;
   readonly queries: Queries;
   readonly followsRedirects: boolean;
   readonly keepaliveBridge: KeepaliveBridge;

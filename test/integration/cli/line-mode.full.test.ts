@@ -151,7 +151,7 @@ describe('line mode with a cluster', () => {
     });
     expect(second).to.deep.include({ result: { queue: 'default', id: 2 } });
     expect(third).to.deep.include({ result: 5, error: null });
-    expect(Object.keys(first ?? {}).join(' ')).to.equal('command ok result error node group term index ms');
+    expect(Object.keys(first ?? {}).join(' ')).to.equal('command ok result error node group term index ms client');
   });
 
   it('round-trips bytes, objects and long strings, and ends the input at an oversized line', async () => {

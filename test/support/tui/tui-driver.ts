@@ -54,7 +54,7 @@ export class TuiDriver {
     const quit = () => {
       this.exitCount += 1;
     };
-    const runner = new CommandRunner(context, this.store, quit, () => {});
+    const runner = new CommandRunner(context, this.store, quit, () => {}, undefined, this.clock);
     const scrollRange = () => ({ page: 10, max: 25 });
     this.#input = new InputHandler(
       {

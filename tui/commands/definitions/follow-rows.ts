@@ -17,7 +17,7 @@ export async function followRows<Item, Row>(
   items: AsyncIterableIterator<Item>,
   toRow: (item: Item) => Row,
   flags: { readonly n?: number; readonly wait?: number },
-  { printLine, isOnScreen }: CommandCall,
+  { printLine, isOnScreen, onWait }: CommandCall,
   firstRows: readonly Row[] = [],
 ): Promise<Row[] | null> {
   const { n, wait } =
@@ -30,6 +30,7 @@ export async function followRows<Item, Row>(
     yield* firstRows;
     for await (const item of items) yield toRow(item);
   }
+  onWait?.();
   try {
     for await (const row of allRows()) {
       if (printer === undefined) reply.add(row);

@@ -116,7 +116,7 @@ export const INTERACTIVE_COMMANDS = {
     returns: 'nothing',
     help: 'end the session and exit',
     details:
-      'Exit codes: 0 success, 1 a command failed, 2 usage error or missing --yes, 3 the cluster could not be reached or started, 4 the outcome of a command is unknown, 130 interrupted. If several apply, the highest is used.',
+      '`bob: exit` ends only the session of the client `bob`.\nExit codes: 0 success, 1 a command failed, 2 usage error or missing --yes, 3 the cluster could not be reached or started, 4 the outcome of a command is unknown, 130 interrupted. If several apply, the highest is used.',
     examples: ['exit', '-1'],
     format: { description: 'nothing', text: () => '' },
     // `exit` does nothing here, because the TUI and line mode handle it in their input loops.

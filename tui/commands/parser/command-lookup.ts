@@ -27,6 +27,8 @@ export interface ParsedCommandOf<Name extends CommandName> {
   readonly flags: ParsedFlags<(typeof CLI_COMMANDS)[Name]['flags']> & ParsedFlags<typeof GLOBAL_FLAGS>;
   /** The node given as a trailing `@node`, or null. */
   readonly node: string | null;
+  /** The client in whose session the command runs, as in `bob: acquire a`. Absent for the prompt's own session. */
+  readonly client?: string;
   /** Says which nodes the words such as `leader` have been resolved to. */
   readonly notes: readonly string[];
   readonly effect: CliCommandSpec['effect'];

@@ -10,6 +10,7 @@ import {
 import { formatValue } from '../../syntax/format-value.js';
 import { type LexedLine, lex, splitInlineFlag, type Token, textOf } from '../../syntax/lexer.js';
 import { LOCK_MODE_HELP } from '../../syntax/locks.js';
+import { blankOutClient, CLIENT_FAULT_COMMANDS, findClientPrefix } from './client-prefix.js';
 import {
   type CommandName,
   getCommandDefinition,
@@ -26,6 +27,8 @@ export interface CompletionNames {
   readonly nodes: readonly string[];
   readonly groups: readonly string[];
   readonly heldLocks: readonly string[];
+  /** The prompt's named clients, each with the locks that it holds. */
+  readonly heldLocksByClient?: ReadonlyMap<string, readonly string[]>;
   readonly activeQueues?: readonly string[];
   readonly recentKeys?: readonly string[];
   readonly recentFiles?: readonly string[];
@@ -53,8 +56,19 @@ export interface Completion {
 }
 
 /** Returns the completions at `cursor`, best first. Inside quotes, only local paths are completed. */
-export function complete(line: string, cursor: number, names: CompletionNames): Completion {
+export function complete(typed: string, cursor: number, ownNames: CompletionNames): Completion {
+  const client = findClientPrefix(typed.slice(0, cursor))?.name;
+  const line = blankOutClient(typed.slice(0, cursor)) + typed.slice(cursor);
+  const heldLocks = client === undefined ? ownNames.heldLocks : (ownNames.heldLocksByClient?.get(client) ?? []);
+  const names = { ...ownNames, heldLocks };
   const words = completeWord(line, cursor, names);
+  if (typed.slice(0, words.from).trim() === '') {
+    const prefixes = completeClient(names).map(({ text, help }) => ({ text: `${text}:`, help }));
+    return {
+      ...words,
+      candidates: [...filterByPrefix(typed.slice(words.from, cursor), prefixes), ...words.candidates],
+    };
+  }
   const path = findTypedPath(line, cursor);
   if (path === null || names.listDirectory === undefined) return words;
   const paths = completePath(path, names.listDirectory);
@@ -64,7 +78,7 @@ export function complete(line: string, cursor: number, names: CompletionNames): 
 
 /** Returns the text before the cursor if the command declares it as a local path, and otherwise null. */
 export function findTypedPath(line: string, cursor: number): TypedPath | null {
-  const typed = line.slice(0, cursor);
+  const typed = blankOutClient(line.slice(0, cursor));
   // The added character makes sure that a token ends at the cursor: it closes an open quote, or starts a new word.
   for (const added of ['"', "'", 'x']) {
     const lexed = lex(typed + added);
@@ -199,9 +213,12 @@ function completePositional(
 ): readonly CompletionCandidate[] {
   const spec = getCommandDefinition(command);
   const last = spec.arguments.at(-1);
+  const clients = CLIENT_FAULT_COMMANDS.includes(command) ? completeClient(names) : [];
   if (last === undefined || !isVariadic(last.kind) || position < spec.arguments.length - 1)
-    return completeArgument(spec.arguments[position], names, command);
-  return completeArgument(last, names).filter(({ text }) => !preceding.some((token) => token.text === text));
+    return [...completeArgument(spec.arguments[position], names, command), ...clients];
+  return [...completeArgument(last, names), ...clients].filter(
+    ({ text }) => !preceding.some((token) => token.text === text),
+  );
 }
 
 function completeArgument(
@@ -279,6 +296,10 @@ function completeByKind(
 function completeNode({ nodes }: CompletionNames, help = 'a node', command?: CommandName): CompletionCandidate[] {
   const words = nodeWordsOf(command).filter((word) => !nodes.includes(word));
   return [...nodes.map((text) => ({ text, help })), ...words.map((text) => ({ text, help: NODE_WORDS[text] }))];
+}
+
+function completeClient({ heldLocksByClient }: CompletionNames): CompletionCandidate[] {
+  return [...(heldLocksByClient?.keys() ?? [])].map((text) => ({ text, help: 'a client of this prompt' }));
 }
 
 /** Keeps only names that need no quotes, because completion cannot insert an opening quote. */

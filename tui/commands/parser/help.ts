@@ -2,6 +2,7 @@
 
 import type { ArgumentKind, ArgumentSpec, CliCommandSpec, FlagSpec } from '../../syntax/command-spec.js';
 import { lex } from '../../syntax/lexer.js';
+import { blankOutClient } from './client-prefix.js';
 import {
   type CommandName,
   GLOBAL_FLAGS,
@@ -26,7 +27,7 @@ export function formatUsage(name: CommandName, form: 'plain' | 'call' = 'plain')
 /** Returns the usage of the command being typed, in plain or call syntax to match `line`, or '' if unknown. */
 export function usageForLine(line: string): string {
   const inner = lex(blankOutPrefixCommand(line));
-  const { nameToken, isCall } = inner.nameToken === null ? lex(line) : inner;
+  const { nameToken, isCall } = inner.nameToken === null ? lex(blankOutClient(line)) : inner;
   const name = nameToken === null ? undefined : resolveCommandName(nameToken.text);
   return name === undefined ? '' : formatUsage(name, isCall ? 'call' : 'plain');
 }

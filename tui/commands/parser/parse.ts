@@ -18,6 +18,7 @@ import { rejectMisreadArguments, type TokenUse } from '../../syntax/misread-argu
 import { readPartitionSides } from '../../syntax/partition-sides.js';
 import { usageError } from '../../syntax/usage-error.js';
 import { readMessage, readValue } from '../../syntax/value.js';
+import { blankOutClient, checkClientName, findClientPrefix } from './client-prefix.js';
 import {
   type CommandName,
   getCommandDefinition,
@@ -40,6 +41,18 @@ export const RAW_WITH_JSON_MESSAGE =
 export function parseCommand(line: string): ParsedCommand {
   if (line.length > LINE_BYTES_MAX || Buffer.byteLength(line) > LINE_BYTES_MAX)
     throw usageError(`the command line is too long (maximum: ${LINE_BYTES_MAX} bytes): ${LONG_LINE_ADVICE}`, 0);
+  const client = findClientPrefix(line)?.name;
+  if (client === undefined) return parseWithoutClient(line);
+  checkClientName(client);
+  const rest = blankOutClient(line);
+  if (isBlankLine(rest)) throw usageError(`missing the command, as in \`${client}: acquire a\``, line.length);
+  const command = parseWithoutClient(rest);
+  if (getCommandDefinition(command.word).isScreenOnly)
+    throw usageError(`${command.word} runs in the TUI, and not in a client's session: omit \`${client}:\``, 0);
+  return { ...command, line, client };
+}
+
+function parseWithoutClient(line: string): ParsedCommand {
   const lexed = lex(line);
   if (lexed.nameToken === null) throw lexed.error ?? usageError('the line contains no command', 0);
   if (isBlankLine(line)) throw usageError('the line contains no command, because # starts a comment', 0);
@@ -87,7 +100,7 @@ function parsePrefixed(name: CommandName, spec: CliCommandSpec, lexed: LexedLine
     throw (
       lexed.error ?? usageError(`missing the command to run; usage: ${usageLine}`, line.length, { usage: usageLine })
     );
-  const command = parseCommand(rest);
+  const command = parseWithoutClient(rest);
   if (command.ahead !== undefined)
     throw usageError(`${name} cannot be nested; usage: ${usageLine}`, 0, { usage: usageLine });
   return { ...command, line, ahead: { word: name, flags } };

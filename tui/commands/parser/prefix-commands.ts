@@ -2,14 +2,16 @@
 
 import type { CliCommandSpec } from '../../syntax/command-spec.js';
 import { lexName, type Token } from '../../syntax/lexer.js';
+import { blankOutClient } from './client-prefix.js';
 import { getCommandDefinition, resolveCommandName } from './command-lookup.js';
 
 export function isPrefixCommand(spec: CliCommandSpec): boolean {
   return spec.arguments[0]?.kind === 'command';
 }
 
-/** Replaces a leading prefix command with spaces, so that the rest of the line keeps its positions. */
-export function blankOutPrefixCommand(line: string): string {
+/** Replaces a leading client and prefix command with spaces, so that the rest of the line keeps its positions. */
+export function blankOutPrefixCommand(typed: string): string {
+  const line = blankOutClient(typed);
   const token = lexName(line);
   const name = token === null ? undefined : resolveCommandName(token.text);
   return name !== undefined && token !== null && isPrefixCommand(getCommandDefinition(name))

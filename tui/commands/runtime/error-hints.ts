@@ -4,6 +4,7 @@ import { AdviceError, advice, DEFAULT_PLACE, suggest, suggestInShell, type Text 
 import type { ArgumentKind } from '../../syntax/command-spec.js';
 import { formatName } from '../../syntax/format-value.js';
 import { lex } from '../../syntax/lexer.js';
+import { blankOutClient } from '../parser/client-prefix.js';
 import { getCommandDefinition, type ParsedCommand, resolveCommandName } from '../parser/command-lookup.js';
 import { blankOutPrefixCommand } from '../parser/prefix-commands.js';
 
@@ -101,7 +102,7 @@ function explainCommas(unknown: unknown, command: ParsedCommand | undefined): Te
 }
 
 export function usageHint(line: string): Text {
-  const name = resolveCommandName(lex(line).nameToken?.text ?? '');
+  const name = resolveCommandName(lex(blankOutClient(line)).nameToken?.text ?? '');
   return name === undefined ? LIST_COMMANDS_HINT : advice`Run ${suggest(`help ${name}`)} for usage.`;
 }
 

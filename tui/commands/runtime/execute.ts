@@ -25,17 +25,22 @@ import { listSeveralNodes, resolveNodeWords } from './node-resolver.js';
 import type { Reply } from './reply.js';
 import { rawValuesOf } from './reply-presentation.js';
 import { withStoredUnicodeForms } from './stored-names.js';
-import { adaptExample } from './suggestions.js';
+import { adaptExample, addressTo } from './suggestions.js';
 
 /** Parses and runs one line. Never rejects: errors are in the reply. Aborting `signal` cancels the command. */
-export async function executeLine(line: string, context: CommandContext, signal: AbortSignal): Promise<Reply> {
+export async function executeLine(
+  line: string,
+  context: CommandContext,
+  signal: AbortSignal,
+  execute = executeCommand,
+): Promise<Reply> {
   let command: ParsedCommand;
   try {
     command = parseCommand(line);
   } catch (error) {
     return errorReply(line, error, null, context.place);
   }
-  return executeCommand(command, context, signal);
+  return execute(command, context, signal);
 }
 
 /** Runs a parsed command. Never rejects: errors are in the reply. */
@@ -60,6 +65,7 @@ export async function executeCommand(
     command = resolved.command;
     if (command.node !== null) call = new CommandCall(command, context, signal, getHelp);
     const definition = getCommandDefinition(command.word);
+    call.canBlock = definition.canBlock === true;
     if (!SECTIONS_SKIPPING_BOOTSTRAP.has(definition.section)) await call.awaitBootstrap();
     if (isDataCommand(command) || CLUSTER_COMMANDS_AWAITING_REPLAY.has(command.word)) await call.awaitReplay();
     if (call.node !== undefined && isDataCommand(command)) await call.awaitConnection(call.node);
@@ -116,7 +122,8 @@ export function errorReply(
   const failure = error instanceof ConcordError ? error : new ConcordError('INTERNAL', String(error));
   const { code, definite, details } = failure;
   const message = redactSecrets(place.render(errorTextOf(failure)));
-  const hint = code === 'USAGE' ? place.render(usageHint(line)) : cliHint(failure, place, command);
+  const hint =
+    code === 'USAGE' ? place.render(usageHint(line)) : cliHint(failure, addressTo(command?.client, place), command);
   const plain = { code, message, definite, hint, details: redactSecretsDeep(details) };
   return {
     command: redactSecrets(redactAbsentTexts(line)),
@@ -155,6 +162,12 @@ function helpResult(commandName: string | undefined, { place = DEFAULT_PLACE, vi
       ? formatOverview()
       : help(commandName, (example, word) => adaptExample(example, word, place.kind));
   return { word: name ?? null, usage: formatUsage(name ?? 'help'), text };
+}
+
+/** @throws ConcordError if `executeCommand` would refuse the command, as in read-only mode */
+export function requireAllowed(command: ParsedCommand, context: CommandContext): void {
+  const error = findPreconditionError(command, context);
+  if (error !== null) throw error;
 }
 
 function findPreconditionError(command: ParsedCommand, context: CommandContext): ConcordError | null {

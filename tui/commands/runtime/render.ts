@@ -4,6 +4,7 @@ import { formatRecord, formatTableOrNone, type TableRow } from '../../format/tab
 import { DEFAULT_PLACE } from '../../syntax/advice.js';
 import { escapeHidden, formatJson, formatValue, toJson } from '../../syntax/format-value.js';
 import type { ResultFormat } from '../definitions/define-command.js';
+import { clientOf } from '../parser/client-prefix.js';
 import { type CommandName, getCommandDefinition } from '../parser/command-lookup.js';
 import type { Reply } from './reply.js';
 import { rawValuesOf, summarizeReply } from './reply-presentation.js';
@@ -12,7 +13,7 @@ import { rawValuesOf, summarizeReply } from './reply-presentation.js';
 export function renderJson(reply: Reply): string {
   const { unavailable, trace } = reply;
   const result = trace === undefined ? reply.result : { reply: reply.result, spans: trace.spans };
-  return formatJson({ ...jsonFields({ ...reply, result }), unavailable });
+  return formatJson({ ...jsonFields({ ...reply, result }), unavailable, client: clientOf(reply.command) ?? null });
 }
 
 /** The keys that every JSON reply has, in their order. `JSON.stringify` omits `found` and `truncated` if undefined. */

@@ -5,11 +5,13 @@ import { DEFAULT_PLACE } from '../../syntax/advice.js';
 import type { AnyCommandDefinition } from '../definitions/all-commands.js';
 import { getCommandDefinition, type ParsedCommand } from '../parser/command-lookup.js';
 import type { Reply } from './reply.js';
+import { addressTo } from './suggestions.js';
 
 /** Returns the summary sentence of a successful command; '' if the result needs none. */
 export function summarizeReply(reply: Reply): string {
-  const { parsed, found, result, node, place = DEFAULT_PLACE } = reply;
+  const { parsed, found, result, node } = reply;
   if (parsed === undefined) return '';
+  const place = addressTo(parsed.client, reply.place ?? DEFAULT_PLACE);
   const definition = getCommandDefinition(parsed.word);
   if (found === false) return place.render(definition.notFoundText?.(parsed) ?? 'not found');
   return result == null ? '' : place.render(reply.summary ?? definition.successText?.(result, parsed, node) ?? '');
@@ -50,6 +52,12 @@ export function rawValuesOf(
   const definition = getCommandDefinition(word);
   if (flags.raw !== true || definition.rawValues === undefined) return null;
   return found === false ? [] : definition.rawValues(result, flags);
+}
+
+/** True if the command only reports on the cluster: it changes nothing, and neither returns nor saves stored data. */
+export function isMonitoring({ word, effect }: ParsedCommand): boolean {
+  const { rawValues, isScreenOnly, arguments: parameters } = getCommandDefinition(word);
+  return effect === 'reads' && !isScreenOnly && !rawValues && !parameters.some(({ kind }) => kind === 'path');
 }
 
 /** True if the command removed its result from a queue, so that no other copy exists. */

@@ -1,6 +1,6 @@
 /** Writes suggested commands and examples for the place where the user reads them. */
 import type { Suggestion } from '../../syntax/advice.js';
-import { type CommandPlace, DEFAULT_PLACE, type Text } from '../../syntax/advice.js';
+import { Advice, type CommandPlace, DEFAULT_PLACE, type Text } from '../../syntax/advice.js';
 import { joinShellWords, toShellCommand } from '../../syntax/shell-command.js';
 import { type CommandName, describeSessionEffect, getCommandDefinition } from '../parser/command-lookup.js';
 import { needsConfirmation } from '../parser/confirm.js';
@@ -48,4 +48,18 @@ function acceptsClusterOptions(name: string, { clusterOptions, isRemote }: Comma
 export function adaptExample(example: string, name: CommandName, kind: CommandPlace['kind']): string {
   if (kind !== 'shell' || getCommandDefinition(name).isScreenOnly) return example;
   return needsSession(example) ? `concord> ${example}` : toShellCommand(example);
+}
+
+/** Returns a place that puts `client` before the suggested commands that depend on their session, such as `release`. */
+export function addressTo(client: string | undefined, place: CommandPlace): CommandPlace {
+  if (client === undefined) return place;
+  const address = (part: Advice['parts'][number]) => {
+    if (typeof part === 'string' || part.needsShell) return part;
+    const command = tryParseCommand(part.command);
+    return command && describeSessionEffect(command) ? { ...part, command: `${client}: ${part.command}` } : part;
+  };
+  return {
+    ...place,
+    render: (text) => place.render(text instanceof Advice ? new Advice(text.parts.map(address)) : text),
+  };
 }

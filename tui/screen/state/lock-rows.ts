@@ -4,6 +4,7 @@ import type { LockClient } from '../../../protocol/schema/node-state.js';
 import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
 import { LEASE_SESSION, LOCK_MODE_WORDS, type LockModeWord } from '../../../protocol/schema/services/locks.js';
 import { ownValue } from '../../../protocol/util/records.js';
+import { OWN_CLIENT_LABEL } from '../../commands/parser/client-prefix.js';
 import { isCurrentSource, isHandingOver, selectGroup } from './group-summaries.js';
 import type { CoordinationReport, ScreenState } from './screen-state.js';
 
@@ -31,8 +32,6 @@ export interface LockRow {
   readonly isOwn: boolean;
   readonly isLastKnown: boolean;
 }
-
-export const OWN_CLIENT_LABEL = 'you';
 
 export function clientLabel(state: ScreenState, { session, client }: LockClient): string {
   return session === state.session.id && session !== LEASE_SESSION ? OWN_CLIENT_LABEL : client || `session ${session}`;

@@ -1,4 +1,5 @@
 /** Reducer for the TUI's output: queued, running and finished command lines, and notes. */
+import { clientOf } from '../../commands/parser/client-prefix.js';
 import type { Reply } from '../../commands/runtime/reply.js';
 import { type OutputEntry, SCREEN_LIMITS, type ScreenState } from './screen-state.js';
 
@@ -25,8 +26,8 @@ export function reduceOutput(state: ScreenState, change: OutputAction, at: numbe
     case 'note': {
       const note = { form: 'note', id: state.nextId, text: change.text, tone: change.tone } as const;
       if (change.isStep === undefined) return withQueuedLast(addEntry(state, note));
-      // Other commands start only after the drill or batch, so it is the first one that runs.
-      const task = state.output.find(({ form }) => form === 'running');
+      // Only the commands of named clients can have started before the drill or batch.
+      const task = state.output.find((entry) => entry.form === 'running' && clientOf(entry.line) === undefined);
       const added = addEntry(state, task === undefined ? note : { ...note, stepOf: task.id });
       const output = [...added.output.filter((entry) => !isPending(entry)), ...added.output.filter(isPending)];
       return { ...added, output };
@@ -110,7 +111,10 @@ function applyReply(state: ScreenState, id: number, reply: Reply): ScreenState {
   const next = updateEntry(state, id, (entry) =>
     'line' in entry ? { form: 'done', id: entry.id, line: entry.line, reply, weight } : entry,
   );
-  return { ...next, output: trimToByteLimit(trimToEntryLimit(next.output)) };
+  // Later commands can have pushed the line off the screen while it waited.
+  const output = next.output.toSorted((a, b) => Number(a.id === id) - Number(b.id === id));
+  const isOvertaken = output.some((entry) => entry.id > id && (entry.form === 'done' || entry.form === 'running'));
+  return { ...next, output: trimToByteLimit(trimToEntryLimit(isOvertaken ? output : next.output)) };
 }
 
 /** Drops the oldest entries until the results fit the memory limit. The latest result is always kept. */

@@ -73,6 +73,10 @@ export function checkCommand(line: string): { readonly commandName: CommandName 
   }
   try {
     const command = parseCommand(line);
+    if (command.client !== undefined) {
+      const message = `\`${command.client}:\` works only at the prompt and in piped input: in a YAML batch file, use \`clients\` and \`as\``;
+      return { code: 'USAGE', message, position: null };
+    }
     if (getCommandDefinition(command.word).isScreenOnly)
       return { code: 'USAGE', message: `\`${command.word}\` cannot be used in a batch file`, position: null };
     if (!needsConfirmation(command)) return { commandName: command.word };

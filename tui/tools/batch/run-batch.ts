@@ -1,6 +1,8 @@
 /** Runs a batch: the clients run concurrently, and each runs its steps in order. */
 import { setMaxListeners } from 'node:events';
+import { executeWithClientFaults } from '../../commands/runtime/client-faults.js';
 import { executeCommand } from '../../commands/runtime/execute.js';
+import type { ClientSessions } from '../../connection/client-sessions.js';
 import type { CommandContext } from '../../connection/command-call.js';
 import { EXIT } from '../../line-mode/exit-code.js';
 import type { BatchApps } from './apps.js';
@@ -16,6 +18,8 @@ export interface BatchEnvironment {
   context(client: string): CommandContext;
   /** Disconnects a client abruptly, without closing its session. */
   vanish(client: string): void;
+  /** If present, `kill`, `partition` and `heal` can name these clients. */
+  readonly clients?: ClientSessions | undefined;
   /** Called with a step's command when the step starts. A repeated step is announced once. */
   onStepStart?(line: string): void;
   /** If present, the clients pause before their steps, as `Stepper` decides. */
@@ -47,7 +51,11 @@ export async function runBatchWithApps(batch: Batch, apps: BatchApps, env: Batch
 /** Runs the steps of the batch and resolves to its totals. Never rejects. */
 export async function runBatch(batch: Batch, env: BatchEnvironment): Promise<BatchTotals> {
   const { clock, interrupt, apps, execute: executeOnCluster = executeCommand } = env;
-  const execute = apps?.extend(executeOnCluster) ?? executeOnCluster;
+  const executeWithClients: StepExecutor = (command, context, signal) =>
+    env.clients === undefined
+      ? executeOnCluster(command, context, signal)
+      : executeWithClientFaults(command, context, env.clients, (...step) => executeOnCluster(...step, signal));
+  const execute = apps?.extend(executeWithClients) ?? executeWithClients;
   const { continueOnFailure } = batch;
   const started = clock.now();
   const counts = { held: 0, missed: 0, stopped: 0, runs: 0, code: EXIT.ok as number };

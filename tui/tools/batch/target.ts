@@ -1,19 +1,15 @@
 /** Selects the cluster that a batch runs on, and opens a session for each client of the batch. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { connect } from '../../../protocol/client/index.js';
 import type { Cluster } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
-import type { Env } from '../../../protocol/platform/env.js';
 import { faultModeOf, type GlobalOptions } from '../../config/global-options.js';
-import { ClusterHandle, Lazy } from '../../connection/cluster-handle.js';
+import type { ClientSessions } from '../../connection/client-sessions.js';
+import { ClusterHandle } from '../../connection/cluster-handle.js';
 import type { CommandContext } from '../../connection/command-call.js';
-import { OwnLocks } from '../../connection/own-locks.js';
-import { TargetSelection } from '../../connection/selection.js';
 import type { Supervisor } from '../../supervisor/types.js';
-import { compareNames, formatList } from '../../syntax/names.js';
+import { formatList } from '../../syntax/names.js';
 import { BatchApps } from './apps.js';
 import type { Batch, BatchTarget } from './batch.js';
-import { createKillableEnv } from './killable-env.js';
 
 const STARTUP_TIMEOUT_MS = 30_000;
 const POLL_INTERVAL_MS = 20;
@@ -45,22 +41,12 @@ export function describeUnusedSettings({ file, target: declared }: Batch, target
   return `${file} sets ${names} only for a temporary cluster; the nodes of this cluster keep their own settings`;
 }
 
-interface BatchSession {
-  readonly context: CommandContext;
-  readonly cluster: Lazy<Cluster>;
-  cutNetwork(): void;
-}
-
 /** The apps and client sessions of a batch. The sessions open on first use, and share one handle to the cluster. */
 export class BatchSessions {
   readonly handle: ClusterHandle;
   readonly apps: BatchApps;
+  readonly clients: ClientSessions;
   readonly #ownsHandle: boolean;
-  readonly #options: GlobalOptions;
-  readonly #batch: Batch;
-  readonly #sessionByClient = new Map<string, BatchSession>();
-  readonly #pendingCloses: Promise<void>[] = [];
-  #isClosed = false;
 
   /** A `borrowed` handle replaces `target`, and stays open. @throws ConcordError NOT_ALLOWED */
   constructor(batch: Batch, target: BatchTarget, options: GlobalOptions, borrowed?: ClusterHandle) {
@@ -70,8 +56,6 @@ export class BatchSessions {
         `${batch.file} was not run, because its apps could change anything, which is not allowed in read-only mode`,
       );
     this.#ownsHandle = borrowed === undefined;
-    this.#options = options;
-    this.#batch = batch;
     const { cluster, clientId, login, config, data: dataDirectory, follow, readonly, timeout } = options;
     // The file's mode, `hold-writes`, includes what `--faults` enables.
     const faults = (target.kind === 'temp' ? target.faults : undefined) ?? faultModeOf(options);
@@ -86,6 +70,9 @@ export class BatchSessions {
         ...(faults === undefined ? {} : { faults }),
         ...{ cluster, clientId, login, config, dataDirectory, follow, readonly, timeout_ms: timeout },
       });
+    // While the TUI displays the batch's own cluster, the clients of its prompt are those of the batch.
+    this.clients = borrowed?.createClientSessions() ?? this.handle.clients;
+    for (const { name, ttl_ms } of batch.clients) this.clients.declare(name, ttl_ms);
     const connect = target.kind === 'connect' ? target.addresses : options.connect;
     this.apps = new BatchApps(batch.apps, this.handle.context, { ...options, connect });
   }
@@ -99,57 +86,18 @@ export class BatchSessions {
   }
 
   context(client: string): CommandContext {
-    const existing = this.#sessionByClient.get(client);
-    if (existing !== undefined) return existing.context;
-    const killable = createKillableEnv(this.handle.loginEnv.env);
-    const cluster = new Lazy(() => this.#connect(client, killable.env));
-    const shared = this.handle.context;
-    const context = { ...shared, view: new TargetSelection(), locks: new OwnLocks(), cluster: () => cluster.get() };
-    this.#sessionByClient.set(client, { context, cluster, cutNetwork: killable.kill });
-    return context;
+    return this.clients.context(client);
   }
 
-  /** Disconnects a client abruptly, without closing its session. Its next command opens a new session. */
   vanish(client: string): void {
-    const session = this.#sessionByClient.get(client);
-    this.#sessionByClient.delete(client);
-    if (session === undefined) return;
-    session.cutNetwork();
-    // Clean up the local client object in the background. To the cluster, the client is already dead.
-    this.#pendingCloses.push(closeSession(session));
+    this.clients.vanish(client);
   }
 
   /** Ends the apps and all sessions, which also stops the local nodes unless another process is attached to them. */
   async close(): Promise<void> {
-    this.#isClosed = true;
     await this.apps.close();
-    await Promise.all([...this.#pendingCloses, ...[...this.#sessionByClient.values()].map(closeSession)]);
-    if (this.#ownsHandle) await this.handle.close();
+    await (this.#ownsHandle ? this.handle : this.clients).close();
   }
-
-  async #connect(client: string, env: Env): Promise<Cluster> {
-    const sharedClient = await this.handle.context.cluster();
-    const { cluster, clientId, follow, timeout } = this.#options;
-    // Members are listed in order of discovery, but a step without a node must use the same cache in every run.
-    const nodes = [...sharedClient.members].sort((a, b) => compareNames(a.id, b.id)).map(({ address }) => address);
-    const ttl_ms = this.#batch.clients.find(({ name }) => name === client)?.ttl_ms ?? null;
-    const connected = await connect({
-      nodes,
-      env: { ...env, usesTextbookCache: true },
-      clientId: clientId === '' ? client : `${clientId}-${client}`,
-      follow,
-      timeout_ms: timeout,
-      ...(cluster === '' ? {} : { cluster }),
-      ...(ttl_ms === null ? {} : { ttl_ms }),
-    });
-    // The TUI outlives a cancelled batch, so a connection that opens too late must not stay open.
-    if (this.#isClosed) await connected.close();
-    return connected;
-  }
-}
-
-async function closeSession({ cluster }: BatchSession): Promise<void> {
-  await cluster.value?.close();
 }
 
 async function waitUntilReady(cluster: Cluster, supervisor: Supervisor | null, signal: AbortSignal): Promise<void> {

@@ -1,8 +1,10 @@
 /** Rejects a drill whose cluster cannot have the faults that the file declares, before anything runs. */
 
 import { isUp } from '../../../protocol/schema/cluster-reports.js';
+import { CLIENT_FAULT_COMMANDS } from '../../commands/parser/client-prefix.js';
 import type { CommandName, ParsedCommand } from '../../commands/parser/command-lookup.js';
 import { parseCommand } from '../../commands/parser/parse.js';
+import { listNamedClients, toClusterCommands } from '../../commands/runtime/client-faults.js';
 import { isRepair, listNamedNodes, listNodeWords } from '../../commands/runtime/node-resolver.js';
 import { pluralize } from '../../format/format.js';
 import { tryOr } from '../../platform/control-flow.js';
@@ -44,10 +46,18 @@ interface DrillSetting {
 export function requireInjectable(batch: Batch, cluster: ClusterObservation, isReadonly: boolean): void {
   const errors = new BatchErrors();
   const reported = new Set<string>();
+  const clients = batch.clients.map(({ name }) => name).filter((name) => !listNodeIds(cluster).includes(name));
+  const splitClients = (command: ParsedCommand) => {
+    const names = CLIENT_FAULT_COMMANDS.includes(command.word) ? listNamedClients(command, clients) : [];
+    return names.length === 0 ? [command] : toClusterCommands(command, { noun: 'a client', names, ids: names });
+  };
   const planned = batch.clients.map((client) =>
     planCommands([...client.steps, ...client.finally], client, 1).flatMap(({ step, command }) =>
-      // A command that misuses an app's name fails in its step, which explains the mistake.
-      tryOr(() => splitAppCommand(command, batch.apps).commands, []).map((each) => ({ step, command: each })),
+      // A command that misuses the name of an app or a client fails in its step, which explains the mistake.
+      tryOr(() => splitAppCommand(command, batch.apps).commands.flatMap(splitClients), []).map((each) => ({
+        step,
+        command: each,
+      })),
     ),
   );
   const changes = planned.map((list) => list.flatMap(({ command }) => (changesNodes(command) ? [command] : [])));

@@ -11,7 +11,7 @@ import { FaultRunner } from './fault-runner.js';
 import type { DrillResult } from './report.js';
 
 export interface DrillEnvironment {
-  readonly sessions: Pick<BatchSessions, 'context' | 'vanish'> & Partial<Pick<BatchSessions, 'apps'>>;
+  readonly sessions: Pick<BatchSessions, 'context' | 'vanish'> & Partial<Pick<BatchSessions, 'apps' | 'clients'>>;
   readonly clock: BatchClock;
   readonly interrupt: AbortSignal;
   readonly forceStop: AbortSignal;
@@ -44,6 +44,7 @@ export async function runTimeline(
   const totals = await runBatch(batch, {
     context: (client) => sessions.context(client),
     vanish: (client) => sessions.vanish(client),
+    clients: sessions.clients,
     execute: runner.execute,
     apps: sessions.apps,
     onStepStart: (line) => onStepStart?.(line),

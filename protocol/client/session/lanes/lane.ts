@@ -41,7 +41,7 @@ import { CommandPipeline } from './pipeline.js';
 import { QUEUED_BYTES_MAX, QUEUED_CALLS_MAX } from './send-queue.js';
 import { buildConfirmation, UnconfirmedOutcomes } from './unconfirmed-outcomes.js';
 import { UnsequencedCommands, type UnsequencedSpec } from './unsequenced-commands.js';
-import type { Wait } from './wait-verifier.js';
+import { awaitPushes, type Wait } from './wait-verifier.js';
 
 /** Maximum number of a lane's commands that can be in the cluster's wait queues. */
 const PENDING_COMMANDS_MAX = 16_384;
@@ -580,6 +580,16 @@ export class Lane implements BatchingLane {
     if (call.isVoided) this.#pipeline.scheduleResend(call);
     this.#pipeline.recordSuccess(call, link, response.term);
     call.onPending?.();
+    const { onCommandWait } = this.#session;
+    if (onCommandWait === undefined || traitsOf(call.operation).isHousekeeping) return;
+    const wait = {
+      link,
+      group: this.group,
+      session: this.#pipeline.sessionId,
+      type: 'command',
+      id: call.sequence,
+    } as const;
+    onCommandWait(() => awaitPushes(wait).then(() => call.stage === 'pending' && !call.isSettled));
   }
 
   #onFailure(call: Call, error: ConcordError, link: Link): void {

@@ -18,6 +18,12 @@ export interface Wait extends Pick<MessageOf<'waits_verify'>, 'group' | 'session
   isUnchanged(): boolean;
 }
 
+/**
+ * Called when the cluster has put a command in a wait queue. `isStillWaiting` costs a round trip, after which the client
+ * has the outcome of any earlier log entry that has ended the wait.
+ */
+export type CommandWaitListener = (isStillWaiting: () => Promise<boolean>) => void;
+
 export class WaitVerifier implements LinksWatcher {
   readonly #timers: TimerHeap;
   readonly #listWaits: () => Iterable<Wait>;
@@ -44,6 +50,15 @@ export class WaitVerifier implements LinksWatcher {
     }
     for (const waits of batches.values()) while (waits.length > 0) verify(waits.splice(0, VERIFIED_WAITS_MAX));
   }
+}
+
+/** Resolves when the node's earlier messages about the wait have arrived, or when the link is down. */
+export function awaitPushes({ link, group, session, type, id }: Omit<Wait, 'isUnchanged'>): Promise<void> {
+  if (!link.isUp) return Promise.resolve();
+  return new Promise((resolve) => {
+    const correlation = link.register({ onResponse: () => resolve(), onLost: () => resolve() });
+    link.send({ kind: 'waits_verify', correlation, group, session, type, ids: [id] });
+  });
 }
 
 /** The waits must differ only in their IDs. After a failure, the next interval repeats the request. */

@@ -150,9 +150,9 @@ describe('JSON rendering of a reply', () => {
 
   it('prints all keys in a fixed order on one line, with bytes as {"$bytes"}', () => {
     expect(renderJson(reply)).to.equal(
-      '{"command":"dequeue","ok":true,"result":{"a":[{"$bytes":"AP8="}]},"error":null,"node":"n1","group":null,"term":null,"index":null,"ms":2}',
+      '{"command":"dequeue","ok":true,"result":{"a":[{"$bytes":"AP8="}]},"error":null,"node":"n1","group":null,"term":null,"index":null,"ms":2,"client":null}',
     );
-    expect(renderJson({ ...reply, result: null, found: false })).to.match(/"ms":2,"found":false}$/);
+    expect(renderJson({ ...reply, result: null, found: false })).to.match(/"ms":2,"found":false,"client":null}$/);
     expect(Object.keys(JSON.parse(renderJson(errorReply('x', new ConcordError('USAGE'), null))).error)).to.deep.equal([
       'code',
       'message',

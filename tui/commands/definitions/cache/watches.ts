@@ -74,6 +74,7 @@ export const WATCH_COMMANDS = {
         }),
       );
       call.reportProgress(`registered key ${key} until this command ends`);
+      call.onWait?.();
       await waitUntilCancelled(wait, registration.signal, call);
       registration.signal.throwIfAborted();
       // The command's signal may be aborted, and must not cancel the deletion.

@@ -48,7 +48,7 @@ export const FAULT_COMMANDS = {
     effect: 'changes',
     returns: '{faults}',
     help: 'simulate a network partition between nodes, or cut off a client',
-    details: `Drops all traffic between the two sides, including that of caches and files. Clients can still reach every node. In a shell, quote the |.\n--client cuts all connections of a client, including those of its keepalives, near cache and file transfers. It fails with NO_SUCH_CLIENT if no such client is connected. A node that restarts or joins takes that partition over from the other nodes.\n${NEEDS_FAULTS_HELP}`,
+    details: `Drops all traffic between the two sides, including that of caches and files. Clients can still reach every node. In a shell, quote the |.\n--client cuts all connections of a client, including those of its keepalives, near cache and file transfers. It fails with NO_SUCH_CLIENT if no such client is connected. A node that restarts or joins takes that partition over from the other nodes. For the client \`bob\` of the prompt or batch, write \`partition bob\`.\n${NEEDS_FAULTS_HELP}`,
     examples: [
       'partition leader',
       'partition n1 | n2 n3',

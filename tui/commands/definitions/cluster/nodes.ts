@@ -25,7 +25,7 @@ export const NODE_COMMANDS = {
     synonyms: ['crash'],
     help: 'kill a local node to simulate a crash',
     details:
-      'Sends SIGKILL. No acknowledged data is lost. `kill leader` causes an election in the displayed Raft group.',
+      'Sends SIGKILL. No acknowledged data is lost. `kill leader` causes an election in the displayed Raft group. `kill bob` drops the client `bob` of the prompt or batch, without closing its session.',
     successText: ({ node }) => advice`killed ${node}: ${suggest(`start ${node}`)} restarts it`,
   }),
   restart: defineNodeCommand('restart', {

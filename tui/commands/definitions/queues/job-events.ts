@@ -101,6 +101,11 @@ export const JOB_EVENT_COMMANDS = {
       const id = await findJobId(queue, givenId, flags, call);
       const cluster = await call.cluster();
       const group = cluster.groupOf(queue);
+      // A node does not acknowledge the subscription of `result`, so only a read shows that the command will wait.
+      if (wait > 0 && call.onWait !== undefined) {
+        const reading = cluster.queue(queue).result(id, { ...call.callOptions(call.node), wait_ms: 0 });
+        if ((await explainRetention(queue, call, reading)) === undefined) call.onWait();
+      }
       const waiting = cluster.queue(queue).result(id, {
         ...call.callOptions(call.node),
         wait_ms: wait,

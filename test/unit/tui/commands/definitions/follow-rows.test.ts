@@ -22,7 +22,12 @@ describe('the output of a followed subscription', () => {
       writes.push(lines);
       return write();
     };
-    return followRows(items, (item) => item, flags, stub<CommandCall>({ printLine, isOnScreen: false }));
+    return followRows(
+      items,
+      (item) => item,
+      flags,
+      stub<CommandCall>({ printLine, isOnScreen: false, onWait: undefined }),
+    );
   }
 
   it('prints a backlog in order, in a few writes', async () => {

@@ -1,5 +1,5 @@
 /** A client environment whose network can be cut instantly, so that the cluster sees the client as killed. */
-import type { Env, Socket } from '../../../protocol/platform/env.js';
+import type { Env, Socket } from '../../protocol/platform/env.js';
 
 export interface KillableEnv {
   readonly env: Env;

@@ -1,8 +1,8 @@
 /** Tests the environment that simulates a client crash: its connections close, and new connections fail. */
 import { expect } from 'chai';
-import type { Random, Scheduler, SocketHandlers } from '../../../../../protocol/platform/env.js';
-import { createKillableEnv } from '../../../../../tui/tools/batch/killable-env.js';
-import { stub } from '../../../../support/stub.js';
+import type { Random, Scheduler, SocketHandlers } from '../../../../protocol/platform/env.js';
+import { createKillableEnv } from '../../../../tui/connection/killable-env.js';
+import { stub } from '../../../support/stub.js';
 
 /** Creates an environment that tracks its open sockets. A destroyed socket closes asynchronously. */
 function createTrackingEnv() {
