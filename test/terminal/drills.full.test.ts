@@ -12,7 +12,9 @@ import { expectRejection } from '../support/processes/local-cluster.js';
 import { CLI_PROGRAM } from '../support/processes/programs.js';
 import { PseudoTerminal } from '../support/tui/pseudo-terminal.js';
 
-const [CTRL_C, CTRL_D, END] = ['\u0003', '\u0004', '\u001b[F'];
+const [CTRL_C, CTRL_D, END, RIGHT] = ['\u0003', '\u0004', '\u001b[F', '\u001b[C'];
+/** The background load of a drill can add appends before the election. */
+const MESSAGE_STEPS_MAX = 300;
 
 /** Returns the first code block of `language` after a heading of a page in tui/docs. */
 function readExample(page: string, heading: string, language: string): string {
@@ -122,6 +124,25 @@ describe('drills and batches in the TUI', function () {
     expect(hasFailover(), 'before the first step').to.equal(false);
     terminal.sendKeys(END);
     await terminal.until('the failover in the replay', hasFailover);
+  });
+
+  it("keeps the messages of the open Raft panel in a drill's recording, and steps through them", async () => {
+    const steps = [{ sleep: '1s' }, { run: 'kill leader' }, { sleep: '2s' }, { run: 'start leader' }];
+    writeBatch('failover.yaml', { steps });
+    await openLocalCluster();
+    await type('panel raft', 'election timeout');
+    await type('drill failover.yaml', 'concord  drill failover');
+    await terminal.until('the report', () => /concord {2}mine[\s\S]*replay \(saved as/.test(terminal.text()));
+    await type('replay', 'RECORDING');
+    await type('panel raft', 'Left Right messages');
+    const hasWon = () => /vote reply +term \d+ granted, n\d is leader/.test(terminal.text());
+    expect(hasWon(), 'before the first step').to.equal(false);
+    for (let step = 0; step < MESSAGE_STEPS_MAX && !hasWon(); step++) {
+      const frames = terminal.frameCount;
+      terminal.sendKeys(RIGHT);
+      await terminal.until('the next message', () => terminal.frameCount > frames);
+    }
+    expect(hasWon(), terminal.text()).to.equal(true);
   });
 
   it("runs the manual's batch, with the difference of its failed step", async () => {

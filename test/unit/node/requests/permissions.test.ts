@@ -168,6 +168,7 @@ const ACCESS_MATRIX: [label: string, message: WireMessage, row: string][] = [
     '. . . . x x .',
   ],
   ["reading a node's status", adminRequest('status'), '. . . x x x .'],
+  ["reading a node's Raft messages", adminRequest('messages', { group: 'c' }), '. . . x x x .'],
   ["flushing a node's cache", adminRequest('cache', { flush: true }), '. . . . . x .'],
   ['partitioning a node', adminRequest('partition', { peers: null, way: 'both' }), '. . . . . x .'],
   ['removing a member', commandRequest('member.leave', ['n1']), '. . . . . x .'],
