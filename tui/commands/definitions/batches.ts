@@ -22,6 +22,11 @@ export const INCLUDED_DRILLS = {
 
 /** The files in configs/batches that each stage one effect, and whose step names narrate it. */
 export const INCLUDED_SCENES = {
+  election: { help: 'a follower is refused while its leader is heard, and wins once it is silent', effect: 'reads' },
+  'split-vote': { help: 'two candidates each vote for themselves, so their term has no leader', effect: 'reads' },
+  'lost-entry': { help: "the next leader overwrites a stale leader's uncommitted entry", effect: 'reads' },
+  snapshot: { help: 'a node that has missed compacted entries catches up from a snapshot', effect: 'reads' },
+  membership: { help: 'a new node replaces a member through joint consensus', effect: 'reads' },
   deadlock: { help: 'two clients wait for each other, and the cluster refuses one', effect: 'reads' },
   locks: { help: "a fencing token stops the write of a lock's former holder", effect: 'reads' },
   work: { help: 'a message that is not acknowledged is redelivered', effect: 'reads' },
