@@ -201,6 +201,9 @@ describe("the Raft panel's messages", () => {
         .slice(1, 4)
         .join('\n'),
     ).to.match(/LEADER +term 2 │ 1( +1)* +commit/);
+    expect(panelLines(won ?? store.get()).join('\n'))
+      .to.include(`${leader} unknown`)
+      .and.not.to.match(/heartbeats +n\d →/);
     expect(await renderState(stateAt(times[1] ?? 0))).to.include('Left Right messages');
   });
 });

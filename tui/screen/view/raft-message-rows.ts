@@ -1,5 +1,5 @@
 /** Draws the Raft panel's election timers, its row of heartbeats, and its messages. */
-import { type ElectionTimer, RAFT_MESSAGE_LIMITS } from '../../../protocol/schema/raft-messages.js';
+import { RAFT_MESSAGE_LIMITS } from '../../../protocol/schema/raft-messages.js';
 import { formatCount, formatTimeWithMs } from '../../format/format.js';
 import { REFUSAL_TEXTS } from '../../health/election-text.js';
 import type { NodeLog } from '../state/raft-logs.js';
@@ -7,11 +7,13 @@ import {
   findLastMessage,
   type GapCause,
   type NodeMessage,
+  type ReplicaSample,
   selectTimeline,
   type TimelineItem,
 } from '../state/raft-messages.js';
 import { formatEntries } from '../state/raft-story.js';
 import type { ScreenState } from '../state/screen-state.js';
+import { isLive } from '../state/selectors.js';
 import { dim, fitRow, rowWidth, type ScreenRow, span, type TextSpan } from './row.js';
 import type { Theme } from './theme.js';
 
@@ -31,9 +33,13 @@ const GAP_TEXTS: Readonly<Record<GapCause, string>> = {
   forbidden: 'request for messages refused',
 };
 
-function currentSample({ raftMessages, now }: ScreenState, id: string) {
-  const sample = raftMessages.samples[id];
-  return sample != null && now - sample.timer.at <= SAMPLE_AGE_MS_MAX ? sample : undefined;
+/** Returns a running node's last report. In a rewind, a message can be newer, and then supplies the timer. */
+function currentSample(state: ScreenState, id: string): ReplicaSample | undefined {
+  const { raftMessages, nodes, now } = state;
+  const [sample, node] = [raftMessages.samples[id], nodes[id]];
+  if (!sample || !node || !isLive(state, node) || now - sample.timer.at > SAMPLE_AGE_MS_MAX) return undefined;
+  const message = findLastMessage(raftMessages, id, now);
+  return message && message.at > sample.timer.at ? { ...sample, timer: message } : sample;
 }
 
 const formatSeconds = (ms: number) => `${(Math.max(0, ms) / 1000).toFixed(1)}s`;
@@ -47,9 +53,7 @@ export function timerRows(state: ScreenState, logs: readonly NodeLog[], width: n
   const describe = (id: string): ScreenRow => {
     const sample = currentSample(state, id);
     if (sample === undefined) return [dim('unknown')];
-    // In a rewind, a message can be newer than the last report.
-    const record = findLastMessage(state.raftMessages, id, state.now);
-    const { at, role, timeout_ms }: ElectionTimer = record && record.at > sample.timer.at ? record : sample.timer;
+    const { at, role, timeout_ms } = sample.timer;
     if (timeout_ms === null) return [dim(role === 'leader' ? 'leads' : 'no vote')];
     const left_ms = Math.max(0, timeout_ms - Math.max(0, state.now - at));
     const filled = Math.min(barWidth, Math.ceil((barWidth * left_ms) / (2 * sample.election_ms)));
