@@ -1,6 +1,7 @@
 # The local cluster, which `concord up` starts. Besides the options below, this file accepts every numeric node setting
 # of node/docs/settings.md. Unknown options are errors. A size or a duration can have a unit, as in 512Mi or 2s. A plain
-# number is bytes or milliseconds. A change applies after `concord down`.
+# number is bytes or milliseconds. A change applies after `concord down`, but `shards` and `replicas` apply only to a
+# new cluster.
 
 # Version of the file format. Required, so that later releases can read old files correctly.
 version: 1

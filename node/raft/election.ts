@@ -33,8 +33,7 @@ export function campaign(s: RaftState): void {
   resetElectionTimer(s);
   // Even a replica that cannot campaign forgets the leader, because an unresponsive leader confirms no reads.
   clearLeader(s);
-  // While this replica's vote is being written, a new round would only queue behind that write and waste the vote.
-  if (!canCampaign(s) || (s.vote !== '' && !isHardStateDurable(s))) return;
+  if (findCampaignObstacle(s) !== null) return;
   s.electionAttempts++;
   s.out.hasStateChanged ||= s.role !== 'precandidate';
   s.role = 'precandidate';
@@ -49,14 +48,14 @@ export function campaign(s: RaftState): void {
 /** Fires the election timer now, as an injected fault. The usual rules then decide the election. */
 export function forceElectionTimeout(s: RaftState): void {
   const term = s.term + 1;
-  const obstacle = findTimeoutObstacle(s);
+  const obstacle = s.role === 'leader' ? 'leader' : findCampaignObstacle(s);
   if (obstacle === null) campaign(s);
   s.history.onTimeoutForced(term, obstacle);
 }
 
-function findTimeoutObstacle(s: RaftState): TimeoutObstacle | null {
-  if (s.role === 'leader') return 'leader';
+function findCampaignObstacle(s: RaftState): TimeoutObstacle | null {
   if (!canCampaign(s)) return s.repair === null ? 'learner' : 'repairing';
+  // While this replica's vote is being written, a new round would only queue behind that write and waste the vote.
   return s.vote !== '' && !isHardStateDurable(s) ? 'voting' : null;
 }
 

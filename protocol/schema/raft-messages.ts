@@ -72,5 +72,6 @@ export interface RaftMessageReport {
   /** The replica's timer at the time of the response. */
   readonly timer: ElectionTimer;
   readonly election_ms: number;
+  readonly heartbeat_ms: number;
   readonly heartbeat: HeartbeatCount | null;
 }

@@ -105,7 +105,7 @@ class MessageReader {
     }
   }
 
-  #toBatch({ since, first, records, timer, election_ms, heartbeat }: RaftMessageReport, askedAt: number): MessageBatch {
+  #toBatch({ since, first, records, timer, heartbeat, ...settings }: RaftMessageReport, askedAt: number): MessageBatch {
     const { node } = this;
     const isNew = since !== this.#since;
     if (isNew) this.#offset = null;
@@ -124,7 +124,7 @@ class MessageReader {
     this.#since = since;
     this.#next = first + records.length;
     this.#failure = null;
-    const sample = { timer: convert(timer), election_ms, heartbeat: heartbeat && convert(heartbeat) };
+    const sample = { ...settings, timer: convert(timer), heartbeat: heartbeat && convert(heartbeat) };
     return { group: this.#group, node, records: [...gaps, ...read].map(convert), sample };
   }
 

@@ -7,6 +7,8 @@ import { showsRaftMessages } from './state/selectors.js';
 
 /** A node's report of a Raft message arrives within this time after the message. */
 const REPORT_DELAY_MS_MAX = 2 * POLL_TIMEOUT_MS;
+/** A step searches this far for the next Raft message, because decoding a whole recording would block the screen. */
+const MESSAGE_SEARCH_MS = 30_000;
 
 /** Returns the state to display. While rewound, UI state stays live and new commands appear below the past output. */
 export function displayedState(state: ScreenState, recording: Recording, isReplay = false): ScreenState {
@@ -57,6 +59,7 @@ function adjacentMessageTime(recording: Recording, at: number, direction: -1 | 1
   if (near !== undefined || direction === -1) return near;
   const { group } = recording.stateAt(at).raftMessages;
   for (const { at: reportedAt, action } of recording.actions(at)) {
+    if (reportedAt > at + MESSAGE_SEARCH_MS + REPORT_DELAY_MS_MAX) return at + MESSAGE_SEARCH_MS;
     if (action.kind !== 'raft-messages' || action.batch.group !== group || action.batch.records.length === 0) continue;
     const next = findAround(reportedAt);
     if (next !== undefined) return next;

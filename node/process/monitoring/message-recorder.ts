@@ -70,6 +70,7 @@ class GroupRecording {
       records: this.#records.slice(first - this.#droppedCount),
       timer: this.#timerAt(now),
       election_ms: this.#raft.settings.election_ms,
+      heartbeat_ms: this.#raft.settings.heartbeat_ms,
       heartbeat: this.#heartbeat,
     };
   }

@@ -6,6 +6,7 @@ import { RAFT_MESSAGE_LIMITS, type RaftMessageReport } from '../../../protocol/s
 import { pollRaftMessages } from '../../../tui/screen/raft-message-poller.js';
 import { decodeRecording, encodeRecording } from '../../../tui/screen/recording/recording-file.js';
 import { displayedState, timeAfterStep } from '../../../tui/screen/rewind.js';
+import { NO_RAFT_MESSAGES, selectTimeline } from '../../../tui/screen/state/raft-messages.js';
 import { omitStackTraces } from '../../support/stack-traces.js';
 import { stub } from '../../support/stub.js';
 import { renderState } from '../../support/tui/rendered-screen.js';
@@ -21,9 +22,9 @@ const GROUP = 's0';
 const SEEDS = 3;
 
 /** Opens the Raft panel on a new cluster. `wrap` can change the client through which the panel asks for messages. */
-async function openPanel(seed: number, nodeCount = 3, wrap = (client: Cluster) => client) {
+async function openPanel(seed: number, nodeCount = 3, wrap = (client: Cluster) => client, raft = {}) {
   const nodeIds = ['n1', 'n2', 'n3', 'n4', 'n5'].slice(0, nodeCount);
-  const cluster = new SimulatedCluster(seed, { nodeIds, shards: 2 });
+  const cluster = new SimulatedCluster(seed, { nodeIds, shards: 2, raft });
   const truth = new MessageTruth(cluster, GROUP);
   cluster.start(...nodeIds);
   for (const group of cluster.groups) await waitForLeader(cluster, group);
@@ -118,6 +119,45 @@ describe("the Raft panel's messages", () => {
     await cluster.advance(2000);
     expect(text()).to.match(new RegExp(`${cut} > ${other} pre-vote +term 2 refused: still has a leader`));
     expect(text()).to.match(new RegExp(`${other} > ${cut} pre-vote reply +term 1 refused: still has a leader`));
+  });
+
+  it('show missing heartbeats within a second, even if the election timeout is long', async () => {
+    using panel = await openPanel(3, 3, undefined, { election_ms: 60_000 });
+    const { cluster, leader, text } = panel;
+    const [cut = ''] = cluster.ids.filter((id) => id !== leader);
+    cluster.network.block(leader, cut);
+    await cluster.advance(1000);
+    expect(text()).to.include(`${cut}: none for`);
+  });
+
+  it('pair an arrival with the append that has its number of entries', () => {
+    const append = {
+      kind: 'append',
+      term: 1,
+      index: 5,
+      answer: '',
+      role: 'follower',
+      ownTerm: 1,
+      timeout_ms: null,
+    } as const;
+    const sent = { ...append, event: 'sent', node: 'n1', peer: 'n2', error_ms: 0 } as const;
+    const received = { ...append, event: 'received', node: 'n2', peer: 'n1', error_ms: 0 } as const;
+    const records = [
+      { ...sent, at: 1, count: 1 },
+      { ...sent, at: 2, count: 3 },
+      { ...received, at: 50, count: 1 },
+    ];
+    const items = selectTimeline({ ...NO_RAFT_MESSAGES, records });
+    expect(items.map(({ record }) => record)).to.deep.equal(records.slice(1));
+  });
+
+  it('are searched for at most 30 s per step of a rewind', async () => {
+    using panel = await openPanel(1);
+    const { cluster, screen, store } = panel;
+    await cluster.advance(5000);
+    const at = screen.clock.now();
+    await cluster.advance(35_000);
+    expect(timeAfterStep(store.get(), screen.recording, at, 'message', 1)).to.equal(at + 30_000);
   });
 
   it('omit the appends of a steady load as one gap per node, so that an election stays visible', async () => {

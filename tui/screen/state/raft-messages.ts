@@ -1,5 +1,5 @@
 /** Keeps the Raft messages that the nodes have recorded, and merges them into one timeline. Pure. */
-import type { ElectionTimer, HeartbeatCount, RaftMessageRecord } from '../../../protocol/schema/raft-messages.js';
+import type { RaftMessageRecord, RaftMessageReport } from '../../../protocol/schema/raft-messages.js';
 import type { ActionTime } from './store.js';
 
 /** The records of all nodes that the TUI keeps. A recording of the TUI also has the earlier ones. */
@@ -21,11 +21,7 @@ export interface MessageGap {
   readonly cause: GapCause;
 }
 
-export interface ReplicaSample {
-  readonly timer: ElectionTimer;
-  readonly election_ms: number;
-  readonly heartbeat: HeartbeatCount | null;
-}
+export type ReplicaSample = Omit<RaftMessageReport, 'since' | 'first' | 'records'>;
 
 /** One response of a node, with all times on the screen's clock. `sample` is null if the request failed. */
 export interface MessageBatch {
@@ -154,7 +150,10 @@ function matchArrivals(messages: readonly NodeMessage[]) {
   const taken = new Set<NodeMessage>();
   for (const arrival of messages.filter(({ event }) => event === 'received')) {
     const errorOf = (sending: NodeMessage) => sending.error_ms + arrival.error_ms;
-    const possible = (sendings.get(keyOf(arrival)) ?? []).filter((other) => other.at - arrival.at <= errorOf(other));
+    // A node does not count the entries of an append that it refuses.
+    const possible = (sendings.get(keyOf(arrival)) ?? []).filter(
+      (other) => other.at - arrival.at <= errorOf(other) && (other.count === arrival.count || 'refusal' in arrival),
+    );
     const open = possible.filter((other) => !taken.has(other));
     const sending = open.find((other) => arrival.at - other.at <= errorOf(other)) ?? open.at(-1);
     if (sending === undefined) continue;

@@ -19,6 +19,7 @@ import type { Theme } from './theme.js';
 
 /** After this long without a report, a timer has probably been reset, so its value is unknown. */
 const SAMPLE_AGE_MS_MAX = 700;
+const LATE_HEARTBEAT_INTERVALS = 5;
 const TIMER_LABEL = 'election timeout ';
 const BAR_WIDTHS = { min: 4, max: 16 };
 const KIND_WIDTH = 'pre-vote reply'.length;
@@ -30,7 +31,8 @@ const GAP_TEXTS: Readonly<Record<GapCause, string>> = {
   omitting: `appends omitted while over ${RAFT_MESSAGE_LIMITS.appends_per_second_max} a second`,
   unreachable: 'no report after this',
   unsupported: 'release too old to record messages',
-  forbidden: 'request for messages refused',
+  // Release 0.10.0 refuses an unknown request of any user who is not an administrator.
+  forbidden: 'refused: needs `read all` and release 0.11.0',
 };
 
 /** Returns a running node's last report. In a rewind, a message can be newer, and then supplies the timer. */
@@ -113,11 +115,11 @@ function heartbeatRow(state: ScreenState, logs: readonly NodeLog[], theme: Theme
     return sample === undefined ? [] : [{ id, ...sample }];
   });
   if (samples.length === 0) return gapRow('no node reports messages at this time', theme);
-  const followers = samples.flatMap(({ id, heartbeat, timer, election_ms }) =>
-    heartbeat === null || timer.role === 'leader'
-      ? []
-      : [{ id, ...heartbeat, isLate: timer.at - heartbeat.at > election_ms / 2 || timer.ownTerm > heartbeat.term }],
-  );
+  const followers = samples.flatMap(({ id, heartbeat, timer, election_ms, heartbeat_ms }) => {
+    if (heartbeat === null || timer.role === 'leader') return [];
+    const late_ms = Math.min(election_ms / 2, LATE_HEARTBEAT_INTERVALS * heartbeat_ms);
+    return { id, ...heartbeat, isLate: timer.at - heartbeat.at > late_ms || timer.ownTerm > heartbeat.term };
+  });
   const [newest] = followers.filter(({ isLate }) => !isLate).sort((a, b) => b.term - a.term);
   const served = followers.filter(({ term, isLate }) => term === newest?.term && !isLate);
   const count = served.reduce((sum, follower) => sum + follower.count, 0);
