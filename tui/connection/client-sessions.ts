@@ -1,4 +1,5 @@
 /** The sessions of the named clients of a prompt or a batch. Each opens on first use, with its own connections. */
+import { Client } from '../../protocol/client/cluster.js';
 import { connect } from '../../protocol/client/index.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { Env } from '../../protocol/platform/env.js';
@@ -15,6 +16,8 @@ export interface PromptContext extends CommandContext {
 }
 
 interface SessionOptions {
+  /** The addresses that the user has given; empty for a local cluster. */
+  readonly connect: readonly string[];
   /** The name that the cluster must have; '' accepts any. */
   readonly cluster: string;
   /** Unless it is '', it precedes a client's name in the client's ID. */
@@ -139,12 +142,11 @@ export class ClientSessions {
   }
 
   async #connect(client: string, env: Env, ended: AbortSignal): Promise<Cluster> {
-    const { members } = await this.sharedCluster();
+    const shared = await this.sharedCluster();
     const { cluster, follow, timeout_ms } = this.#options;
     const ttl_ms = this.#ttlByClient.get(client) ?? null;
     const connected = await connect({
-      // Members are listed in order of discovery, but a command without a node must use the same cache in every run.
-      nodes: members.toSorted((a, b) => compareNames(a.id, b.id)).map(({ address }) => address),
+      nodes: listSeeds(shared, this.#options.connect),
       env: { ...env, usesTextbookCache: true },
       clientId: this.idOf(client),
       follow,
@@ -156,4 +158,12 @@ export class ClientSessions {
     if (this.#isClosed || ended.aborted) await connected.close();
     return connected;
   }
+}
+
+/** Behind a tunnel or proxy, the addresses of the members are unreachable, or lead to another cluster. */
+function listSeeds(shared: Cluster, configured: readonly string[]): string[] {
+  // Members are listed in order of discovery, but a command without a node must use the same cache in every run.
+  const members = shared.members.toSorted((a, b) => compareNames(a.id, b.id)).map(({ address }) => address);
+  const used = [...new Set([...configured, ...(shared instanceof Client ? shared.connectedAddresses : [])])];
+  return used.every((address) => members.includes(address)) ? members : used;
 }

@@ -47,5 +47,5 @@ function printResult(reply: Reply, command: ParsedCommand, { out, isTty }: Print
 
 /** Starts each line of `text` with the name of its client, if it has one. */
 export function nameLines(client: string | undefined, text: string): string {
-  return client === undefined ? text : `${client}: ${text.replaceAll('\n', `\n${client}: `)}`;
+  return client === undefined || text === '' ? text : `${client}: ${text.replaceAll('\n', `\n${client}: `)}`;
 }

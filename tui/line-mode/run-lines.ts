@@ -38,8 +38,9 @@ const PROMPT = 'concord> ';
 const CONTINUATION_PROMPT = '    ...> ';
 const PROMPT_ENDED = 'the prompt has ended';
 
-/** While this many lines are queued behind waiting commands, no further line is read. */
+/** While this many lines, or characters in them, are queued behind waiting commands, no further line is read. */
 const QUEUED_LINES_MAX = 1000;
+const QUEUED_LENGTH_MAX = 4_000_000;
 
 interface InputLine {
   readonly number: number;
@@ -119,6 +120,11 @@ class LineRunner {
     );
   }
 
+  get #isQueueFull(): boolean {
+    const lengths = this.#queue.map(({ command }) => ('word' in command ? command.line : command.command).length);
+    return lengths.length >= QUEUED_LINES_MAX || lengths.reduce((sum, length) => sum + length, 0) >= QUEUED_LENGTH_MAX;
+  }
+
   /** Starts or reads the next line, if possible. Returns false if nothing is left to wait for. */
   #advance(lines: ReturnType<typeof readCommands>): boolean {
     const started = [...this.#started.keys()];
@@ -131,7 +137,7 @@ class LineRunner {
     else if (this.#input === 'ended') return started.some(outlastsInput);
     // With a single client, a prompt would promise that the next line runs.
     else if (this.#options.interactive && started.length > 0 && clients.length === 0) return true;
-    else if (this.#input === 'idle' && this.#queue.length < QUEUED_LINES_MAX) void this.#read(lines);
+    else if (this.#input === 'idle' && !this.#isQueueFull) void this.#read(lines);
     return true;
   }
 

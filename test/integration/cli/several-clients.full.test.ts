@@ -1,8 +1,13 @@
 /** Tests the named clients of piped scripts, batches and the TUI on real nodes. */
 import { execFile } from 'node:child_process';
+import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
+import { type AddressInfo, connect, createServer } from 'node:net';
 import { join } from 'node:path';
+import { pipeline } from 'node:stream';
+import { promisify } from 'node:util';
 import { expect } from 'chai';
+import { parseAddress } from '../../../protocol/platform/address.js';
 import type { Reply } from '../../../tui/commands/runtime/reply.js';
 import { startTestCluster, type TestCluster } from '../../../tui/testing.js';
 import { projectRoot } from '../../mutations/project-files.js';
@@ -85,6 +90,25 @@ describe('several clients at one prompt', function () {
     const lines = ['queue jobs set keep=1h', 'produce jobs 1 --key a', 'bob: result jobs --key a --wait 1m'];
     const { order } = await run([...lines, 'consume jobs --auto-ack']);
     expect(order).to.deep.equal([...lines.slice(0, 2), 'consume jobs --auto-ack', lines[2]]);
+  });
+
+  it('runs the next line of a client whose subscription has ended, and prints no empty reply', async () => {
+    const { code, out } = await pipe(['campaign led 1', 'bob: observe led --n 1', 'bob: size']);
+    expect(out).to.match(/^.*\nbob: .*led.*\nbob: \d+\n$/);
+    expect(code).to.equal(0);
+  });
+
+  it("connects a client through the prompt's tunnel", async () => {
+    let received = '';
+    const tunnel = createServer((near) => {
+      near.on('data', (bytes) => (received += bytes));
+      pipeline(near, connect(parseAddress(cluster.addresses[0] as string)), near, () => {});
+    });
+    await once(tunnel.listen(0, '127.0.0.1'), 'listening');
+    const address = `127.0.0.1:${(tunnel.address() as AddressInfo).port}`;
+    const args = [CLI_PROGRAM, '--connect', address, '--timeout', '30s', 'exec', 'tunneled: size'];
+    await promisify(execFile)(process.execPath, args).finally(() => tunnel.close());
+    expect(received).to.include('tunneled');
   });
 
   it('keeps the order of the lines without a name', async () => {

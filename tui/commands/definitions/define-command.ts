@@ -28,6 +28,8 @@ export interface CommandDefinition<A extends readonly ArgumentSpec[], F extends 
   readonly arguments: A;
   readonly flags: F;
   readonly format: ResultFormat<NoInfer<R>>;
+  /** The reply has bodies or values, although the command has no `rawValues`. */
+  readonly returnsStoredData?: true;
   rawValues?(result: NoInfer<R>, flags: ParsedFlags<F>): readonly unknown[] | null;
   run(command: CommandInput<A, F>, call: CommandCall): Promise<CommandOutcome<R>>;
   /** Describes data that the command would destroy, for its confirmation: `3 files would lose their last copy`. */

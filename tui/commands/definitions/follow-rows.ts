@@ -17,9 +17,10 @@ export async function followRows<Item, Row>(
   items: AsyncIterableIterator<Item>,
   toRow: (item: Item) => Row,
   flags: { readonly n?: number; readonly wait?: number },
-  { printLine, isOnScreen, onWait }: CommandCall,
+  call: CommandCall,
   firstRows: readonly Row[] = [],
 ): Promise<Row[] | null> {
+  const { printLine, isOnScreen, onWait } = call;
   const { n, wait } =
     printLine === undefined ? { ...COLLECT_DEFAULTS, ...(isOnScreen && SCREEN_DEFAULTS), ...flags } : flags;
   const timer = wait === undefined ? undefined : setTimeout(() => void items.return?.(), wait);
@@ -30,7 +31,13 @@ export async function followRows<Item, Row>(
     yield* firstRows;
     for await (const item of items) yield toRow(item);
   }
-  onWait?.();
+  let hasEnded = false;
+  // A node does not report that a subscription is idle. A round trip lets the items arrive that are already on their way.
+  const isStillWaiting = async () => {
+    await (await call.cluster()).ping().catch(() => {});
+    return !hasEnded;
+  };
+  if (onWait) void isStillWaiting().then((isWaiting) => isWaiting && onWait(isStillWaiting));
   try {
     for await (const row of allRows()) {
       if (printer === undefined) reply.add(row);
@@ -38,6 +45,7 @@ export async function followRows<Item, Row>(
       if (++count === n) break;
     }
   } finally {
+    hasEnded = true;
     clearTimeout(timer);
     await printer?.flush();
   }

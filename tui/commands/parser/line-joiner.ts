@@ -1,7 +1,6 @@
 /** Joins the lines of a command whose brackets or parentheses span several lines, such as indented JSON. Pure. */
 import { findUnclosed, isBlankLine } from '../../syntax/lexer.js';
 import { LINE_BYTES_MAX } from '../../syntax/limits.js';
-import { blankOutClient } from './client-prefix.js';
 import { resolveCommandName } from './command-lookup.js';
 import { blankOutPrefixCommand } from './prefix-commands.js';
 
@@ -65,7 +64,7 @@ const UNCLOSED_QUOTE = /"|(?<![\p{L}\p{N}])'/u;
 const FIRST_WORD = /^\s*([a-z][a-z-]*)(?:\s*$|\(|\s+[^\s:,)])/;
 
 function startsCommand(line: string): boolean {
-  return resolveCommandName(FIRST_WORD.exec(blankOutClient(line))?.[1] ?? '') !== undefined;
+  return resolveCommandName(FIRST_WORD.exec(line)?.[1] ?? '') !== undefined;
 }
 
 /** A value without a command is joined too, because the user can paste it first and then add the command. */

@@ -56,8 +56,9 @@ export function rawValuesOf(
 
 /** True if the command only reports on the cluster: it changes nothing, and neither returns nor saves stored data. */
 export function isMonitoring({ word, effect }: ParsedCommand): boolean {
-  const { rawValues, isScreenOnly, arguments: parameters } = getCommandDefinition(word);
-  return effect === 'reads' && !isScreenOnly && !rawValues && !parameters.some(({ kind }) => kind === 'path');
+  const { rawValues, returnsStoredData, isScreenOnly, arguments: parameters } = getCommandDefinition(word);
+  const handlesData = rawValues || returnsStoredData || parameters.some(({ kind }) => kind === 'path');
+  return effect === 'reads' && !isScreenOnly && !handlesData;
 }
 
 /** True if the command removed its result from a queue, so that no other copy exists. */

@@ -25,6 +25,7 @@ export const WATCH_COMMANDS = {
       { name: 'wait', kind: 'wait', help: 'stop after this time (default: no limit; 10s for one reply)' },
     ],
     effect: 'reads',
+    returnsStoredData: true,
     returns: '[{key, kind, value, version, initial}]',
     help: 'follow the changes of a key, or of all keys with a prefix',
     details:

@@ -58,6 +58,7 @@ export const ELECTION_COMMANDS = {
       { name: 'wait', kind: 'wait', help: 'stop after this time (default: no limit; 10s for one reply)' },
     ],
     effect: 'reads',
+    returnsStoredData: true,
     returns: `[{${LEADER_FIELDS}}]`,
     help: "follow the leader of an application's election",
     details: `Prints the current leader and then each change as one line of JSON, until Ctrl-C. With --json, in the TUI and in a batch file, the command instead returns the leaders as one reply. While the election has no leader, all fields except the election name are null.\n${FIELDS_HELP}`,

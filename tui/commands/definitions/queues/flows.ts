@@ -68,6 +68,7 @@ export const FLOW_COMMANDS = {
     flags: JOB_SELECTION_FLAGS,
     supportsFence: true,
     effect: 'reads',
+    returnsStoredData: true,
     returns: '[{queue, id, state, result, error}]',
     help: 'list the children of a job of a flow, with their results',
     details: `Works while the queue has or retains the parent job.\n\`state\`: completed, dead, removed (also if purged or expired), or the state of an unfinished child.\n\`error\`: the reason of a dead child, or why the result of a completed child was not stored; otherwise null.${sizeHelp('result')}`,

@@ -53,6 +53,7 @@ export const JOB_EVENT_COMMANDS = {
       { name: 'wait', kind: 'wait', help: 'stop after this time (default: no limit; 10s for one reply)' },
     ],
     effect: 'reads',
+    returnsStoredData: true,
     returns: '[{id, kind, value, reason, replacedBy, number, name, key}]',
     help: 'follow the events of the jobs in a queue',
     details: `Prints each new event as one line of JSON, until Ctrl-C. With --json, in the TUI and in a batch file, the command instead returns the events as one reply, which omits results that are stored in chunks. ${RETENTION_HELP} If the queue discarded events before the command read them, an event of the kind \`missed\` has their number as its value.\n${FIELDS_HELP}\n\`number\`: the value of --after that continues after the event.\n\`name\`, \`key\`: the name and key of the job, or null.`,

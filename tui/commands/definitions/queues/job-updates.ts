@@ -83,6 +83,7 @@ export const JOB_UPDATE_COMMANDS = {
     ],
     supportsFence: true,
     effect: 'reads',
+    returnsStoredData: true,
     returns: '{lines, total}',
     help: 'show the log of one job',
     details:

@@ -88,6 +88,7 @@ export const JOB_COMMANDS = {
     ],
     supportsFence: true,
     effect: 'reads',
+    returnsStoredData: true,
     returns:
       '{queue, id, state, body, priority, group, deliveries, failures, until, reason, stack, failed, progress, result, resultError, created, started, finished, attributes, name, key, running}',
     help: 'show, retry, promote, reschedule or cancel one job',

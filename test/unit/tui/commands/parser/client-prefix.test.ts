@@ -34,8 +34,13 @@ describe('the client of a line', () => {
   it('precedes the usage hint, the confirmation and a command of several lines', () => {
     expect(usageForLine('bob: acquire ')).to.equal(usageForLine('acquire '));
     expect(addYesFlag(parseCommand('bob: revoke a'))).to.equal('bob: revoke --yes a');
-    const lines = joinLines(['bob: enqueue {', 'size: 1', '}', 'bob: enqueue [', 'alice: size']);
-    expect(lines.map(({ line }) => line)).to.deep.equal(['bob: enqueue { size: 1 }', 'bob: enqueue [', 'alice: size']);
+    const lines = joinLines(['bob: enqueue {', 'size: 1', '}']);
+    expect(lines.map(({ line }) => line)).to.deep.equal(['bob: enqueue { size: 1 }']);
+  });
+
+  it('is not taken from a line inside brackets, which would run a value as a command', () => {
+    const lines = joinLines(['enqueue {', 'action: dequeue', '}', 'write(', 'user:status', ', 1)']);
+    expect(lines.map(({ line }) => line)).to.deep.equal(['enqueue { action: dequeue }', 'write( user:status , 1)']);
   });
 
   it('is completed, and selects the locks that are completed', () => {
@@ -66,7 +71,18 @@ describe('the order of the lines in the TUI', () => {
 
   it('counts reports as monitoring, but not reads of data or changes', () => {
     const monitoring = ['waits', 'locks', 'lock a', 'status', 'health', 'queues', 'lines', 'sem a', 'faults', 'log'];
-    const others = ['read a', 'cat a', 'get a b', 'backup a', 'sem a acquire', 'heal', 'run a.yaml', 'size'];
+    const others = [
+      'read a',
+      'cat a',
+      'get a b',
+      'backup a',
+      'sem a acquire',
+      'heal',
+      'run a.yaml',
+      'size',
+      'job q 1',
+      'watch k',
+    ];
     expect([...monitoring, ...others].filter((line) => isMonitoring(parseCommand(line)))).to.deep.equal(monitoring);
   });
 
