@@ -30,11 +30,7 @@ steps:
       all:
         - { field: result.term, equals: "${split}" }
         - { field: result.term, above: "${term}" }
-  # Keeps the term undecided, even when the real timeouts end after a minute.
-  - partition n2 | n3
-
-  - name: Each has one vote of three, so the term has no leader
-    run: groups s0
+  - run: groups s0
     expect:
       all:
         - { field: result.s0.leader, empty: true }
@@ -42,9 +38,8 @@ steps:
 
   # A candidate ignores pre-vote requests while its own vote is open, so n3 must give up first. If you wait for over a
   # minute before this step, the real timeouts end first, and n3 can be the winner.
-  - name: They time out one after the other, and the next term has a winner
+  - name: Neither has a majority. They time out in turn, and one of them wins
     run: timeout n3
-  - heal n2
   - run: timeout n2
     expect: { field: result.n2.reason, match: /won|leader/ }
     within: 20s

@@ -87,6 +87,7 @@ describe('drills and batches in the TUI', function () {
     await type('enqueue 5', 'added message');
     expect(terminal.text()).to.not.include('bob releases right');
     await type('', 'bob releases right');
+    expect(terminal.text()).to.match(/acquire left: failed as the step expects.*held.*held.*by.*bob/s);
     await type('', 'Enter closes the temporary cluster');
     expect(temporaryClusters()).to.have.lengthOf(1);
     await type('', 'concord  mine');

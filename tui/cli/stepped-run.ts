@@ -7,7 +7,7 @@ import { escapeHidden } from '../syntax/format-value.js';
 import type { Batch } from '../tools/batch/batch.js';
 import { formatStep, type ReportStyle } from '../tools/batch/report-text.js';
 import type { StepResult } from '../tools/batch/step-result.js';
-import type { StepPause } from '../tools/batch/stepper.js';
+import { hasNamedSteps, type StepPause } from '../tools/batch/stepper.js';
 import { describeReply } from '../tools/drill/step-text.js';
 
 /** Each pause reads one line of standard input. After the end of the input, the steps run without waiting. */
@@ -25,9 +25,15 @@ export function createEnterPause(): { readonly pause: StepPause } & Disposable {
   return { pause, [Symbol.dispose]: () => reader.close() };
 }
 
-/** Omits the step's name, which the pause has shown. Returns '' for a passed barrier, which concerns no audience. */
+/**
+ * Omits the step's name, which the pause has shown, and its duration. Returns '' for a barrier or an unnamed check that
+ * has passed, which would scroll the named step off a small screen.
+ */
 export function formatSteppedResult(result: StepResult, batch: Batch, style: ReportStyle): string {
-  const { title: _title, ...step } = result.step;
-  if (step.kind === 'barrier' && result.outcome === 'held') return '';
-  return formatStep({ ...result, step }, batch, style, describeReply(result.reply));
+  const { title, ...step } = result.step;
+  const { outcome, reply } = result;
+  const isCheck = step.kind === 'run' && step.expect !== null && reply.parsed?.effect === 'reads';
+  const isHidden = step.kind === 'barrier' || (isCheck && title === undefined && hasNamedSteps(batch));
+  if (outcome === 'held' && isHidden) return '';
+  return formatStep({ ...result, step }, batch, { ...style, omitsDuration: true }, describeReply(reply));
 }

@@ -1,5 +1,6 @@
 /** Divides the terminal's rows and columns among the parts of the screen. */
 
+import { PANEL_COLLECTIONS } from '../state/key-bindings.js';
 import { selectNodeLogs } from '../state/raft-logs.js';
 import type { PanelName, ScreenState } from '../state/screen-state.js';
 import { sortedNodes } from '../state/selectors.js';
@@ -64,6 +65,9 @@ const CONSOLE_FRAME_WIDTH = 4;
 const SIDE_PANEL_COLUMNS_MIN = 170;
 /** The rows that remain for the console while a panel is open at full size. */
 const CONSOLE_ROWS_MIN = { cards: 12, lines: 8 };
+/** An open list's two borders and its header. */
+const OPEN_LIST_FRAME_ROWS = 3;
+const OPEN_LIST_ENTRIES_MIN = 3;
 const REWOUND_CONSOLE_ROWS = 6;
 const PARTITION_ROWS_MAX = 6;
 /** The rows that describe a partition leave at least this many rows of output. */
@@ -93,7 +97,9 @@ export function computeLayout(state: ScreenState): ScreenLayout {
     return { bands, freeRows, spareRows: Math.max(0, freeRows - CONSOLE_FRAME_ROWS - PARTITION_OUTPUT_ROWS_MIN) };
   };
   const wantedRows = state.open === null ? partitionRows(state, PARTITION_ROWS_MAX).length : 0;
-  const usual = fitBands(state.open === null ? computeBands(state, mode) : fullSizeBands(state.open, fullHeight));
+  const usual = fitBands(
+    state.open === null ? computeBands(state, mode) : openBands(state, state.open, mode, fullHeight),
+  );
   // The sides of a partition matter more than the panels' tables.
   const { bands, freeRows, spareRows } =
     usual.spareRows < wantedRows && !asCards ? fitBands(summaryBands(state)) : usual;
@@ -109,8 +115,13 @@ export function computeLayout(state: ScreenState): ScreenLayout {
   return { mode, columns, rows, partitionHeight, nodeCount, nodeRows, paneRows, bands, sideWidth, ...sizes };
 }
 
-function fullSizeBands(name: PanelName, height: number): PanelBand[] {
-  return name === 'logs' ? [] : [{ panels: [PANELS[name]], height }];
+/** In a small terminal, an open list leaves the rows that it does not need to the output. */
+function openBands(state: ScreenState, name: PanelName, mode: LayoutMode, fullHeight: number): PanelBand[] {
+  if (name === 'logs') return [];
+  const panel = PANELS[name];
+  const isList = mode === 'lines' && name in PANEL_COLLECTIONS;
+  const needed = isList ? OPEN_LIST_FRAME_ROWS + Math.max(OPEN_LIST_ENTRIES_MIN, panel.count(state)) : fullHeight;
+  return [{ panels: [panel], height: Math.min(fullHeight, needed) }];
 }
 
 /** Divides the width evenly among `count` cards, panes or panels. The first ones get the remainder. */

@@ -49,7 +49,9 @@ const formatSeconds = (ms: number) => `${(Math.max(0, ms) / 1000).toFixed(1)}s`;
 /** A full bar is the longest timeout, which is twice `election_ms`. */
 export function timerRows(state: ScreenState, logs: readonly NodeLog[], width: number, theme: Theme): ScreenRow[] {
   const idWidth = Math.max(...logs.map(({ node }) => node.id.length));
-  const textWidth = idWidth + '  0.0s  '.length;
+  const longest_ms =
+    2 * Math.max(0, ...Object.values(state.raftMessages.samples).map((each) => each?.election_ms ?? 0));
+  const textWidth = idWidth + `  ${formatSeconds(longest_ms)}  `.length;
   const freeWidth = width - TIMER_LABEL.length;
   const barWidth = Math.min(BAR_WIDTHS.max, Math.max(BAR_WIDTHS.min, Math.floor(freeWidth / logs.length) - textWidth));
   const describe = (id: string): ScreenRow => {

@@ -18,6 +18,7 @@ export interface ReportStyle {
   /** If true, outcomes are shown as ticks and crosses instead of words. */
   readonly usesGlyphs: boolean;
   readonly columns: number;
+  readonly omitsDuration?: true;
 }
 
 const COLOURS = { good: 32, bad: 31, warn: 33, dim: 2 } as const;
@@ -44,23 +45,21 @@ export function formatStep(stepResult: StepResult, batch: Batch, style: ReportSt
   const times = runs > 1 ? `  ×${runs}` : '';
   const replyText = outcome === 'held' ? formatShortReply(reply) : '';
   const mark = style.usesGlyphs ? glyph : label;
-  const available = Math.max(
-    20,
-    style.columns - mark.length - TIME_COLUMN_WIDTH - 3 - clientLabel.length - times.length,
-  );
+  const duration = style.omitsDuration ? '' : formatElapsed(ms).padStart(TIME_COLUMN_WIDTH);
+  const indent = ' '.repeat(mark.length + (duration === '' ? 1 : TIME_COLUMN_WIDTH + 3) + clientLabel.length);
+  const available = Math.max(20, style.columns - indent.length - times.length);
   const fullText = redactSecrets(replyText === '' || isRepeated ? command : `${command}  → ${replyText}`);
-  const indent = ' '.repeat(mark.length + TIME_COLUMN_WIDTH + 3 + clientLabel.length);
   const wrapSentence = () =>
     wrapText(redactSecrets(`${command}: ${escapeHidden(sentence)}`), available, SENTENCE_LINES_MAX).join(`\n${indent}`);
   const hasSentence = sentence !== '' && outcome === 'held' && !isRepeated;
   const line =
     formatDequeuedValue(reply) !== null ? fullText : hasSentence ? wrapSentence() : truncate(fullText, available);
-  const first = `${colourize(mark, tone, style)} ${colourize(formatElapsed(ms).padStart(TIME_COLUMN_WIDTH), 'dim', style)}  ${clientLabel}${line}${times}`;
+  const first = `${colourize(mark, tone, style)} ${duration && `${colourize(duration, 'dim', style)}  `}${clientLabel}${line}${times}`;
   return outcome === 'missed' ? [first, ...formatFailure(stepResult, batch, style)].join('\n') : first;
 }
 
 const TIME_COLUMN_WIDTH = 8;
-const SENTENCE_LINES_MAX = 3;
+const SENTENCE_LINES_MAX = 4;
 
 export function formatStepNotes({ reply, step }: StepResult, { file }: Batch): string[] {
   const { line, column } = step.location;

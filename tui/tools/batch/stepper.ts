@@ -11,9 +11,9 @@ export class Stepper {
   #lastPause = Promise.resolve();
 
   /** If the batch names any step, the unnamed ones run with the step before them, as do those of a named `do`. */
-  constructor({ clients }: Batch, pause: StepPause) {
-    const lists = clients.map(({ name, steps }) => [name, flattenSteps(steps)] as const);
-    const hasNames = lists.some(([, steps]) => steps.some(({ title }) => title !== undefined));
+  constructor(batch: Batch, pause: StepPause) {
+    const lists = batch.clients.map(({ name, steps }) => [name, flattenSteps(steps)] as const);
+    const hasNames = hasNamedSteps(batch);
     const pauses = ({ kind, title }: LeafStep, i: number, steps: readonly LeafStep[]) =>
       hasNames ? title !== undefined && title !== steps[i - 1]?.title : kind !== 'barrier';
     this.#pending = new Map(lists.map(([name, steps]) => [name, new Set(steps.filter(pauses))]));
@@ -27,6 +27,10 @@ export class Stepper {
     this.#lastPause = this.#lastPause.then(() => (signal.aborted ? undefined : this.#pause(label, signal)));
     await this.#lastPause;
   }
+}
+
+export function hasNamedSteps({ clients }: Batch): boolean {
+  return clients.some(({ steps }) => flattenSteps(steps).some(({ title }) => title !== undefined));
 }
 
 function describeStep(step: LeafStep): string {
