@@ -31,6 +31,10 @@ export const OBSTACLE_TEXTS: Readonly<Record<NonNullable<ForcedTimeout['obstacle
 };
 
 const NO_ANSWER = 'did not answer';
+/** The candidate has the voter's answer, but the voter's report is older, or a later round has replaced the ballot. */
+const UNKNOWN_ANSWER = 'answered (ballot not known)';
+
+const describeRefusal = (refusal: NonNullable<Ballot['refusal']>) => `refused (${REFUSAL_TEXTS[refusal]})`;
 
 type VoteRound = Pick<Campaign, 'term' | 'voters' | 'votes'> & {
   /** If present, the ballots of other voters are those of an earlier round for the same term. */
@@ -53,7 +57,7 @@ export function describeVotes(
 function groupVoters(
   reports: readonly VoterReport[],
   candidate: string,
-  { term, voters, votes, answered = voters }: VoteRound,
+  { term, voters, votes, answered }: VoteRound,
   pre: boolean,
 ): Map<string, string[]> {
   const granted = pre ? 'agreed' : 'voted for it';
@@ -61,12 +65,14 @@ function groupVoters(
   for (const id of voters) {
     if (id === candidate) continue;
     const { history, replica } = reports.find(({ node }) => node.id === id) ?? {};
+    const hasAnswered = answered?.includes(id);
     const ballot = history?.ballots.find(
-      (item) => item.candidate === candidate && item.term === term && item.pre === pre && answered.includes(id),
+      (item) => item.candidate === candidate && item.term === term && item.pre === pre && hasAnswered !== false,
     );
     // A voter that has restarted has forgotten its ballots, and one that has left the group reports none.
     const hasVoted = votes.includes(id) || (!pre && replica?.term === term && history?.vote === candidate);
-    const refusal = ballot?.refusal == null ? NO_ANSWER : `refused (${REFUSAL_TEXTS[ballot.refusal]})`;
+    const missing = hasAnswered ? UNKNOWN_ANSWER : NO_ANSWER;
+    const refusal = ballot?.refusal == null ? missing : describeRefusal(ballot.refusal);
     const answer = hasVoted || ballot?.refusal === null ? granted : refusal;
     votersByAnswer.set(answer, [...(votersByAnswer.get(answer) ?? []), id]);
   }
@@ -79,23 +85,28 @@ export function explainForcedTimeout(
   reports: readonly VoterReport[],
 ): TimeoutOutcome | undefined {
   if (history?.forced_timeout === undefined) return undefined;
-  const { term, obstacle, answered } = history.forced_timeout;
+  const { term: forcedTerm, obstacle, answered } = history.forced_timeout;
   if (obstacle !== null)
     return { outcome: 'ignored', reason: `${id} did not campaign: ${OBSTACLE_TEXTS[obstacle]}`, awaited: [] };
-  const campaign = history.campaign?.term === term ? history.campaign : null;
+  // A replica that learns of a later term retries at once, and the voters then replace their ballots.
+  const campaign = history.campaign !== null && history.campaign.term >= forcedTerm ? history.campaign : null;
+  const retry = history.pre_vote !== null && history.pre_vote.term > forcedTerm ? history.pre_vote : null;
   const pre = campaign === null;
-  const round = campaign ?? { term, voters: replica.voters, votes: [], answered };
+  const round = campaign ?? retry ?? { term: forcedTerm, voters: replica.voters, votes: [], answered };
+  const { term } = round;
+  const subject = term === forcedTerm ? id : `${id} tried term ${forcedTerm}, and then`;
   const votes = describeVotes(reports, id, round, pre);
-  if (campaign?.won) return { outcome: 'won', reason: `${id} won term ${term}: ${votes}`, awaited: [] };
+  if (campaign?.won) return { outcome: 'won', reason: `${subject} won term ${term}: ${votes}`, awaited: [] };
   const answers = groupVoters(reports, id, round, pre);
-  const awaited = answers.get(NO_ANSWER) ?? [];
+  const awaited = [NO_ANSWER, UNKNOWN_ANSWER].flatMap((answer) => answers.get(answer) ?? []);
   const isOver = replica.leader !== '' || replica.term > (pre ? term - 1 : term);
   // A candidate wins only when the votes have reached it, which is later than their voters report them.
   const isWinning = !isOver && 2 * (answers.values().next().value?.length ?? 0) > round.voters.length;
+  const willRetry = replica.leader === '' && answers.has(describeRefusal('term'));
   const verb = isOver || (awaited.length === 0 && !isWinning) ? 'lost' : 'has no majority yet in';
   return {
     outcome: verb === 'lost' ? 'lost' : 'undecided',
-    reason: `${id} ${verb} the ${pre ? 'pre-vote' : 'vote'} for term ${term}: ${votes}`,
-    awaited: isWinning ? [id] : awaited,
+    reason: `${subject} ${verb} the ${pre ? 'pre-vote' : 'vote'} for term ${term}: ${votes}`,
+    awaited: isWinning || willRetry ? [id] : awaited,
   };
 }

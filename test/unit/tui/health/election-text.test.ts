@@ -59,6 +59,49 @@ describe('a forced election timeout', () => {
     expect(cluster.group(second).history().campaign).to.include({ term: 2, forced: true });
   });
 
+  describe('of a node whose term is outdated', () => {
+    const voters = ['n1', 'n2', 'n3'];
+    const round = { term: 4, cause: 'timeout', previous_leader: 'n3', voters, votes: [], won: false } as const;
+    const retried = [{ candidate: 'n1', term: 4, pre: true, refusal: null }];
+    function explain(replica: Partial<VoterReport['replica']>, history: object, ballots: readonly object[]) {
+      const forced_timeout = { count: 1, term: 3, obstacle: null, answered: ['n2', 'n3'] };
+      const reportOf = (id: string): VoterReport => ({
+        node: { id },
+        replica: { role: 'follower', term: 3, leader: '', voters, ...(id === 'n1' && replica) },
+        history: {
+          campaign: null,
+          pre_vote: null,
+          ...(id === 'n1' ? { ballots: [], forced_timeout, ...history } : { ballots }),
+        } as unknown as VoterReport['history'],
+      });
+      return explainForcedTimeout(reportOf('n1'), voters.map(reportOf));
+    }
+
+    it('awaits the retry in the next term', () => {
+      const refused = [{ candidate: 'n1', term: 3, pre: true, refusal: 'term' }];
+      expect(explain({}, {}, refused)).to.deep.include({ outcome: 'lost', awaited: ['n1'] });
+      expect(explain({ role: 'precandidate' }, { pre_vote: round }, retried)).to.deep.equal({
+        outcome: 'undecided',
+        reason: 'n1 tried term 3, and then has no majority yet in the pre-vote for term 4: n2 and n3 agreed',
+        awaited: ['n1'],
+      });
+    });
+
+    it('reports the term that the retry has won', () => {
+      const campaign = { ...round, votes: voters, won: true };
+      expect(explain({ role: 'leader', term: 4, leader: 'n1' }, { campaign }, retried)).to.deep.include({
+        outcome: 'won',
+        reason: 'n1 tried term 3, and then won term 4: n1, n2 and n3 voted for it',
+      });
+    });
+
+    it('does not call voters silent whose ballots a retry has replaced', () => {
+      expect(explain({ leader: 'n2' }, {}, retried)?.reason).to.equal(
+        'n1 lost the pre-vote for term 3: n2 and n3 answered (ballot not known)',
+      );
+    });
+  });
+
   it('splits the vote if both followers time out at once', () => {
     const { cluster, leader, first, second, explain, force } = startCluster();
     cluster.isolate(leader);
