@@ -5,7 +5,7 @@ import { describeVotes, explainForcedTimeout } from '../../health/election-text.
 import { selectModel } from './group-summaries.js';
 import { findNewestLeader, type NodeLog } from './raft-logs.js';
 import type { ScreenState } from './screen-state.js';
-import { isLive } from './selectors.js';
+import { isLive, showsRaftMessages } from './selectors.js';
 
 export interface Sentence {
   readonly text: string;
@@ -27,13 +27,28 @@ export function tellRaftStory(state: ScreenState, logs: readonly NodeLog[]): Sen
   const term = Math.max(0, ...logs.map(({ replica }) => replica.term));
   const warn = (text: string): Sentence => ({ text, isWarning: true });
   const inform = (text: string): Sentence => ({ text, isWarning: false });
+  const election = hasUnreportedVotes(state)
+    ? ['The nodes have not yet reported the effect of the newest vote messages.']
+    : [
+        ...describeElection(logs, term),
+        ...logs.flatMap((log) => describeLeaderless(state, log, logs)),
+        ...logs.flatMap((log) => describeFailedTimeout(log, logs)),
+      ];
   return [
     ...logs.flatMap((log) => describeStuckEntries(state, log, logs)).map(warn),
     ...logs.flatMap((log) => describeDiscardedEntries(log, term)).map(warn),
-    ...describeElection(logs, term).map(inform),
-    ...logs.flatMap((log) => describeLeaderless(state, log, logs)).map(inform),
-    ...logs.flatMap((log) => describeFailedTimeout(log, logs)).map(inform),
+    ...election.map(inform),
   ];
+}
+
+/** A rewind can stop between a message and its node's next status report, where the older report would contradict it. */
+function hasUnreportedVotes(state: ScreenState): boolean {
+  if (state.past === null || !showsRaftMessages(state)) return false;
+  return state.raftMessages.records.some((record) => {
+    if (record.event === 'gap' || !record.kind.includes('vote') || record.at > state.now) return false;
+    const node = state.nodes[record.node];
+    return node !== undefined && isLive(state, node) && record.at + record.error_ms > (node.heard ?? 0);
+  });
 }
 
 export function formatEntries(first: number, last: number): string {

@@ -50,6 +50,25 @@ describe('the Raft panel', () => {
       .and.include('ignored a forced timeout');
   });
 
+  it('lists no answers in a rewind while a vote message is newer than the report of its node', () => {
+    const group = new WatchedGroup();
+    const [candidate = '', voter = ''] = group.cluster.followers();
+    group.cluster.isolate(candidate);
+    group.cluster.forceElectionTimeout(candidate);
+    group.cluster.advance(10);
+    group.look();
+    const { state } = group.screen;
+    const at = (state.nodes[voter]?.heard ?? 0) + 5;
+    const request = { kind: 'pre-vote', term: 2, index: 1, count: 0, answer: '', refusal: 'leader' } as const;
+    const receiver = { node: voter, role: 'follower', ownTerm: 1, timeout_ms: null, error_ms: 0 } as const;
+    const records = [{ ...request, ...receiver, event: 'received', peer: candidate, at } as const];
+    const raftMessages = { ...state.raftMessages, group: 's0', records };
+    const textAt = (now: number) =>
+      panelLines({ ...state, open: 'raft', raftMessages, now, past: { at: now, since: 0, log: null } }, 116).join('\n');
+    expect(textAt(at - 1)).to.include('did not answer');
+    expect(textAt(at)).to.include('have not yet reported').and.not.to.include('did not answer');
+  });
+
   it('names a forced timeout as the cause of a campaign', () => {
     const group = new WatchedGroup();
     const followers = group.cluster.followers();
