@@ -1,7 +1,9 @@
 /** Types the manual's commands for drills, batches and logs into the real TUI, on real nodes. */
+import { execFile } from 'node:child_process';
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { promisify } from 'node:util';
 import { expect } from 'chai';
 import { connect } from '../../protocol/client/index.js';
 import { stopLocalCluster } from '../../tui/supervisor/attach.js';
@@ -22,6 +24,21 @@ function readExample(page: string, heading: string, language: string): string {
   const [, block] = new RegExp(`# ${heading}\\n[^]*?\`\`\`${language}\\n([^]*?)\\n\`\`\``).exec(text) ?? [];
   return block ?? expect.fail(`${page} has no example under "${heading}"`);
 }
+
+describe("the manual's recipe for forcing an election", () => {
+  it('elects a follower of the paused leader', async function () {
+    this.timeout(120_000);
+    const cluster = await startTestCluster({ faults: true, settings: { election_ms: 60_000 } });
+    try {
+      const recipe = readExample('drills.md', 'Forcing an election', 'text');
+      const run = promisify(execFile)(process.execPath, [CLI_PROGRAM, '--data', cluster.folder, '--timeout', '20s']);
+      run.child.stdin?.end(`transfer n1 --group c\ntransfer n1 --group s0\n${recipe}\n`);
+      expect((await run).stdout).to.match(/n[23] .*won term \d+/);
+    } finally {
+      await cluster.close();
+    }
+  });
+});
 
 describe('drills and batches in the TUI', function () {
   this.timeout(180_000);
