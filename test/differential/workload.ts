@@ -59,6 +59,7 @@ export class DifferentialWorkload {
   readonly #pair: ReplicaPair;
   readonly #mix: WorkloadMix;
   readonly #housekeeping: HousekeepingGenerator;
+  readonly #housekeepingKinds: readonly InternalEntry['kind'][];
   /** Each operation's last successful request that had a non-empty result. The most recent comes last. */
   readonly #lastSuccessByOperation = new Map<DeclaredOperation, Exchange>();
   /** Maps each operation to the operation that it last followed successfully, for example an ack to a consume. */
@@ -76,6 +77,10 @@ export class DifferentialWorkload {
     this.valueGenerator = new ValueGenerator(random);
     this.clients = new SimulatedClients(pair, (exchange) => this.#recordSuccess(exchange));
     this.#housekeeping = new HousekeepingGenerator(random, pair, this.clients);
+    // Skipped time concerns only queues.
+    const hasQueues = mix.operations.some(({ name }) => name.startsWith('queue.'));
+    const kinds = Object.keys(this.#housekeeping.generators) as InternalEntry['kind'][];
+    this.#housekeepingKinds = kinds.filter((kind) => hasQueues || kind !== 'skipped');
   }
 
   step(): void {
@@ -85,10 +90,9 @@ export class DifferentialWorkload {
     const { sessions } = this.clients;
     if (sessions.length < mix.sessionCount) this.clients.openSession();
     if (sessions.length === 0) return;
-    const kinds = Object.keys(this.#housekeeping.generators) as InternalEntry['kind'][];
     if (random.chance(mix.sessionEndChance))
       this.proposeHousekeeping(this.#pair.group === COORDINATION_GROUP ? 'expire' : 'sweep');
-    else if (random.chance(0.08)) this.proposeHousekeeping(random.pick(kinds));
+    else if (random.chance(0.08)) this.proposeHousekeeping(random.pick(this.#housekeepingKinds));
     else if (random.chance(0.12)) this.#retryCancelOrConfirm(random.pick(sessions));
     else if (this.#contendedRequests.length > 0 && random.chance(mix.contentionChance))
       this.clients.send({ ...random.pick(this.#contendedRequests), session: this.pickSession() }, random.chance(0.7));
