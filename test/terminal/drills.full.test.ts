@@ -111,6 +111,30 @@ describe('drills and batches in the TUI', function () {
     await terminal.waitForText('deadlock: all');
   });
 
+  it("displays the group of a step's command or `focus`, and then restores the user's focus", async () => {
+    const steps = ['acquire a', 'focus s1', 'release a', 'size'].map((run, i) => ({ name: `step ${i}`, run }));
+    writeBatch('groups.yaml', { steps });
+    await openLocalCluster();
+    await type('run groups.yaml --step', 'step 0');
+    await type('', 'step 1');
+    await terminal.waitForText('Raft group c');
+    await type('', 'step 2');
+    await type('', 'step 3');
+    await terminal.waitForText('Raft group s1');
+    await type('', 'groups: all');
+    await type('acquire b', 'Raft group c');
+  });
+
+  it("keeps the panel that was opened on a batch's temporary cluster", async () => {
+    writeBatch('one.yaml', { temp: { nodes: 1 }, steps: ['size'] });
+    await openLocalCluster();
+    await type('run one.yaml --step', 'Enter runs this step');
+    await type('panel locks', '─ locks');
+    await type('', 'Enter closes the temporary cluster');
+    await type('', 'one: 1 step passed');
+    await terminal.until('the panel', () => /concord {2}mine[\s\S]*─ locks/.test(terminal.text()));
+  });
+
   it('shows the vote and the win of leader-killed in the panes of their nodes, also in its replay', async () => {
     const columnsOf = (title: RegExp) => {
       const rows = terminal.rows();

@@ -2,6 +2,8 @@
 import { basename } from 'node:path';
 import { ConcordError } from '../../protocol/errors.js';
 import { redactSecrets } from '../../protocol/secrets/secret-text.js';
+import { findCommandGroup } from '../commands/runtime/command-group.js';
+import { executeCommand } from '../commands/runtime/execute.js';
 import type { GlobalOptions } from '../config/global-options.js';
 import type { ClusterHandle } from '../connection/cluster-handle.js';
 import type { CommandOutcome } from '../connection/command-call.js';
@@ -56,13 +58,18 @@ export async function runAtPrompt(
   const tempOptions = { ...options, config: null, data: null, cluster: '', faults: false, faultsHoldWrites: false };
   const target: BatchTarget = isTemp ? tempTarget : { kind: 'local' };
   const sessions = isTemp ? createSessions(batch, target, tempOptions) : createSessions(batch, target, options, handle);
+  let hasMovedFocus = command.word === 'drill';
+  const pin = (focus: string) => {
+    hasMovedFocus = true;
+    sessions.handle.context.view.select({ focus });
+  };
   const job = async (jobConsole: BatchConsole) => {
     await openSessions(batch, sessions, target, isTemp ? describeTarget(target) : console.clusterName(), jobConsole);
     if (isTemp && batch.target.kind === 'connect')
       jobConsole.print(`\`connect: ${describeTarget(batch.target)}\` does not apply to a drill at the prompt`, 'warn');
     if (command.word === 'run') {
       const isStepped = command.flags.step === true;
-      const outcome = await showBatch(batch, sessions, jobConsole, isStepped);
+      const outcome = await showBatch(batch, sessions, jobConsole, isStepped, pin);
       // The screen leaves a temporary cluster when its batch ends, which would hide the effect of the last step.
       if (isStepped && isTemp) await jobConsole.awaitEnter('Enter closes the temporary cluster', jobConsole.signal);
       return outcome;
@@ -75,7 +82,7 @@ export async function runAtPrompt(
     if (!isTemp) return await job(console);
     return await console.showCluster(await createBatchContext(command.word, batch, target, sessions, screen), job);
   } finally {
-    if (command.word === 'drill' && !isTemp) view.select({ focus });
+    if (hasMovedFocus && !isTemp) view.select({ focus });
     console.onProgress('cleaning up');
     await sessions
       .close()
@@ -186,6 +193,7 @@ async function showBatch(
   sessions: BatchSessions,
   console: BatchConsole,
   isStepped: boolean,
+  pin: (focus: string) => void,
 ): Promise<CommandOutcome> {
   let isPaused = false;
   const pause: StepPause = async (label, signal) => {
@@ -199,6 +207,15 @@ async function showBatch(
     context: (client) => sessions.context(client),
     vanish: (client) => sessions.vanish(client),
     clients: sessions.clients,
+    // The steps move the screen, but get no display: their replies and node words must be those of a shell.
+    execute: async (command, context, signal) => {
+      const { cluster, context: screen } = sessions.handle;
+      const followed = cluster && findCommandGroup(command, cluster);
+      if (followed !== undefined) screen.view.display?.follow(followed);
+      const reply = await executeCommand(command, context, signal);
+      if (reply.ok && command.word === 'focus') pin(context.view.focus);
+      return reply;
+    },
     // The step of another client must not replace the instruction to press Enter.
     onStepStart: (line) => !isPaused && startStep(console, line),
     report: (step) => {

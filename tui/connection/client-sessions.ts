@@ -42,6 +42,7 @@ export class ClientSessions {
   readonly #sessionByClient = new Map<string, ClientSession>();
   readonly #pendingCloses = new Set<Promise<void>>();
   readonly #noticeListeners = new Set<(text: string) => void>();
+  readonly #healByClient = new Map<string, () => Promise<unknown>>();
   #isClosed = false;
 
   constructor(getShared: () => CommandContext, env: Env, options: SessionOptions) {
@@ -118,8 +119,21 @@ export class ClientSessions {
     this.#pendingCloses.delete(closing);
   }
 
+  /** Registers how `healPartitions` reconnects a client that is cut off. `heal` must not reject. */
+  healAtEnd(client: string, heal: () => Promise<unknown>): void {
+    this.#healByClient.set(client, heal);
+  }
+
+  /** A partition would otherwise hit the next client of the same name. Needs the shared connection. */
+  async healPartitions(): Promise<void> {
+    const heals = [...this.#healByClient.values()];
+    this.#healByClient.clear();
+    await Promise.all(heals.map((heal) => heal()));
+  }
+
   async close(): Promise<void> {
     this.#isClosed = true;
+    await this.healPartitions();
     await Promise.all([...this.#pendingCloses, ...this.names.map((client) => this.end(client))]);
   }
 

@@ -109,6 +109,7 @@ export class ClusterHandle {
 
   /** Closes the open connections. A connection that is still being opened ends with the process. */
   async close(): Promise<void> {
+    await this.clients.healPartitions();
     await Promise.all([this.clients.close(), this.cluster?.close()]);
     await this.supervisor?.detach();
   }

@@ -57,6 +57,7 @@ export class ClusterView {
   readonly #context: ScreenContext;
   readonly #host: ViewHost;
   readonly #runner: CommandRunner;
+  readonly #viewCommands: ViewCommands;
   readonly #cleanups: (() => void)[];
   readonly #raftMessageListeners = new Set<(batch: MessageBatch) => void>();
   #lastDrill: Recording | null = null;
@@ -83,6 +84,7 @@ export class ClusterView {
       follow: (followed) => store.dispatch({ kind: 'follow', followed }),
     };
     const viewCommands = new ViewCommands(context, store, this.getDisplayed, (name) => this.input.pressKey(name));
+    this.#viewCommands = viewCommands;
     this.#runner = new CommandRunner(context, store, host.quit, (id) => this.#showFromStart(id), {
       viewCommands,
       taskFor: (line) => this.#taskFor(line),
@@ -220,7 +222,15 @@ export class ClusterView {
       other.store.dispatch({ kind: 'output', change: { do: 'note', text, tone: 'plain' } });
       await other.store.until((state) => !isInUse(state), own.signal);
     });
+    this.#adoptPanel(other.store.get());
     return outcome.promise;
+  }
+
+  #adoptPanel({ open, logs: { lines: _, ...options } }: ScreenState): void {
+    if (this.#isClosed || open === this.store.get().open) return;
+    // The nodes and apps of the other cluster do not exist here.
+    if (open === 'logs') this.#viewCommands.showPanes({ ...options, node: null });
+    else this.store.dispatch({ kind: 'open', panel: open });
   }
 
   /** Displays a recording until the user leaves it. Without `file`, displays the recording of the last drill. */

@@ -50,7 +50,7 @@ export class ViewCommands {
     this.#getDisplayed = getDisplayed;
     this.#pressKey = pressKey;
     // The view of a drill inherits the open panes.
-    if (store.get().open === 'logs') this.#showPanes(store.get().logs);
+    if (store.get().open === 'logs') this.showPanes(store.get().logs);
   }
 
   /** Returns null unless `line` is a valid view command. */
@@ -79,7 +79,7 @@ export class ViewCommands {
       return this.#context.execute(line, new AbortController().signal, () => {});
     try {
       const content = flags.raw ? 'raw' : flags.all ? 'all' : 'group';
-      this.#showPanes({ node: node === undefined ? null : this.#resolveNode(node), content });
+      this.showPanes({ node: node === undefined ? null : this.#resolveNode(node), content });
       return null;
     } catch (error) {
       return errorReply(line, error, null);
@@ -98,7 +98,7 @@ export class ViewCommands {
   }
 
   /** Opens the node panes, and follows the log files of local nodes for as long as the panes are open. */
-  #showPanes(options: TailOptions): void {
+  showPanes(options: TailOptions): void {
     this.#tailing.abort();
     const tailing = new AbortController();
     this.#tailing = tailing;

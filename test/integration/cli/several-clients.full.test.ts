@@ -145,6 +145,20 @@ describe('several clients at one prompt', function () {
     expect(JSON.stringify(replies[1]?.result)).to.contain('"client":"ci-bob"');
   });
 
+  it('heals the partition of a client at the end of its prompt, and releases its locks', async () => {
+    expect((await run(['bob: acquire cut', 'partition bob'])).code).to.equal(0);
+    const { replies, order } = await run(['faults', 'try cut']);
+    expect(replies[0]?.result).to.deep.equal({ faults: [] });
+    expect(order).to.deep.equal(['faults', 'try cut']);
+  });
+
+  it('prints a sentence for a killed client or app, which is not a node', async () => {
+    expect((await pipe(['alice: size', 'kill alice'])).out).to.match(/^killed alice: /m);
+    const file = join(cluster.folder, 'app.yaml');
+    writeFileSync(file, JSON.stringify({ version: 1, apps: { api: { run: 'sleep 300' } }, steps: ['kill api'] }));
+    expect((await pipe([], 'run', file)).out).to.match(/kill api +. killed api/);
+  });
+
   it('refuses the name of a node, changes in read-only mode, and too many clients', async () => {
     const { order } = await run(['n1: size', 'bob: enqueue 1', 'kill bob', 'pause bob'], '--readonly');
     expect(order.map((each) => each.split(' ').at(-1))).to.deep.equal(['USAGE', 'NOT_ALLOWED', 'NOT_ALLOWED', 'USAGE']);

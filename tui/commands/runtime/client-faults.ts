@@ -7,10 +7,14 @@ import { formatList } from '../../syntax/names.js';
 import { CLIENT_FAULT_COMMANDS } from '../parser/client-prefix.js';
 import type { ParsedCommand } from '../parser/command-lookup.js';
 import { isNodeWord } from '../parser/node-words.js';
-import { errorReply, requireAllowed, successReply } from './execute.js';
+import { parseCommand } from '../parser/parse.js';
+import { errorReply, executeCommand, requireAllowed, successReply } from './execute.js';
 import { listNamedNodes } from './node-resolver.js';
 import type { Reply } from './reply.js';
 import { summarizeReply } from './reply-presentation.js';
+
+/** Limits how long an unresponsive node can delay the end of a prompt or a batch. */
+const FINAL_HEAL_TIMEOUT_MS = 5000;
 
 /** Returns the names in a command that are among `clients`. They can still be the IDs of nodes. */
 export function listNamedClients(command: ParsedCommand, clients: readonly string[]): string[] {
@@ -71,11 +75,18 @@ export async function executeWithClientFaults<R extends Reply>(
       throw new AdviceError('NOT_RUNNING', `nothing was done, because client ${absent} has no session`, {
         hint: 'Its next command opens one.',
       });
-    if (word === 'partition') await clients.awaitConnection(names[0] as string);
+    // A client that is cut off could not heal itself.
+    const shared = { ...context, cluster: clients.sharedCluster };
+    if (word === 'partition') {
+      const name = names[0] as string;
+      await clients.awaitConnection(name);
+      // Register first, because a partition that fails can have reached some nodes.
+      const heal = { ...parseCommand('heal'), flags: { client: clients.idOf(name) } } as ParsedCommand;
+      clients.healAtEnd(name, () => executeCommand(heal, shared, AbortSignal.timeout(FINAL_HEAL_TIMEOUT_MS)));
+    }
     const replies: R[] = [];
     for (const each of commands) {
-      // A client that is cut off could not heal itself.
-      const reply = await execute(each, { ...context, cluster: clients.sharedCluster });
+      const reply = await execute(each, shared);
       if (!reply.ok) return reply;
       replies.push(reply);
     }
@@ -93,6 +104,7 @@ export async function executeWithClientFaults<R extends Reply>(
       ...last,
       ...successReply(line, { result: rows.length === 1 ? rows[0] : rows, summary }, null),
       parsed: command,
+      printsSummary: true,
     };
   } catch (error) {
     return errorReply(line, error, null, context.place);

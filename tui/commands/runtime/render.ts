@@ -27,7 +27,8 @@ export function renderText(reply: Reply, command: CommandName | null, cell_max?:
   const { error, result, place = DEFAULT_PLACE } = reply;
   if (error !== null)
     return escapeHidden(`error ${error.code}: ${error.message.replace(/[^.?!]$/, '$&.')} ${error.hint}`);
-  const summary = command !== null && getCommandDefinition(command).printsSummary ? summarizeReply(reply) : '';
+  const printsSummary = command !== null && (reply.printsSummary ?? getCommandDefinition(command).printsSummary);
+  const summary = printsSummary ? summarizeReply(reply) : '';
   if (summary !== '') return escapeHidden(summary);
   if (reply.found === false) return '(empty)';
   if (command === null) return formatValue(result);

@@ -40,6 +40,8 @@ export interface Reply {
   readonly trace?: TraceReport;
   /** The success message, if the command has supplied one. Omitted from JSON. */
   readonly summary?: string;
+  /** Set if the text output is the summary, because the result would call a client or an app a node. */
+  readonly printsSummary?: true;
   /** Human-readable remarks. The CLI prints them to standard error. */
   readonly notes?: readonly string[];
 }

@@ -3,7 +3,7 @@
 import { computeTolerance } from '../../../protocol/schema/failure-tolerance.js';
 import { measureReplay } from '../../connection/replay-wait.js';
 import { summarizeAvoidance } from '../../health/avoided-members.js';
-import { type Condition, filterConditions } from '../../health/conditions.js';
+import { type Condition, type ConditionKind, filterConditions } from '../../health/conditions.js';
 import { countFiles, describeLostFiles } from '../../health/file-copies.js';
 import { summarizeLimit } from '../../health/limit-problems.js';
 import { describeNetwork, formatSides, isSingleIsolation } from '../../health/partition-text.js';
@@ -166,6 +166,15 @@ function electionSummary(state: ScreenState, leaderless: number): HealthSummary 
   return { level: 'warn', label: 'ELECTING', texts, remedyCommand: '' };
 }
 
+/** The warnings that `start`, `resume` and `heal` cannot end. */
+const KINDS_WITHOUT_REMEDY: ConditionKind[] = [
+  'certificate',
+  'clock',
+  'disk-low',
+  'history-dropped',
+  'files-unreadable',
+];
+
 function availableSummary(
   state: ScreenState,
   conditions: readonly Condition[],
@@ -203,7 +212,12 @@ function availableSummary(
     ),
   ];
   const warnings = all.map(({ text }) => text).join(', ');
-  const briefs = all.flatMap(({ brief }) => brief ?? []).sort((a, b) => b.length - a.length);
+  // A brief text is displayed alone before the remedy, which must not seem to fix an unrelated condition.
+  const unrelated = remedyCommand === '' ? [] : renderWarnings(conditions, state, KINDS_WITHOUT_REMEDY);
+  const briefs = all
+    .filter(({ text }) => !unrelated.some((warning) => warning.text === text))
+    .flatMap(({ brief }) => brief ?? [])
+    .sort((a, b) => b.length - a.length);
   if (limit !== undefined) {
     const text = `, but ${warnings && `${warnings}, `}${summarizeLimit(limit)}`;
     const brief = warnings === '' ? ', near a limit' : `, but ${warnings}`;

@@ -3,6 +3,7 @@ import { ConcordError } from '../../../protocol/errors.js';
 import type { ParsedCommand } from '../../commands/parser/command-lookup.js';
 import { errorReply, executeLine, successReply } from '../../commands/runtime/execute.js';
 import { selectProcessTargets } from '../../commands/runtime/process-targets.js';
+import { summarizeReply } from '../../commands/runtime/reply-presentation.js';
 import type { GlobalOptions } from '../../config/global-options.js';
 import type { CommandContext } from '../../connection/command-call.js';
 import { delay } from '../../platform/control-flow.js';
@@ -179,7 +180,7 @@ export class BatchApps {
           ? `${formatList(late)} did not stop within ${APP_STOP_GRACE_MS / 1000} s of SIGTERM, and got SIGKILL`
           : undefined;
     const reply = { ...successReply(command.line, outcome, null), parsed: command, sentence: outcome.summary };
-    return { ...reply, ...(contradiction !== undefined && { contradiction }) };
+    return { ...reply, printsSummary: true, ...(contradiction !== undefined && { contradiction }) };
   }
 
   /** Returns the names of the apps that did not stop in time. */
@@ -246,7 +247,10 @@ function mergeReplies(replies: readonly StepReply[], hasRows: boolean): StepRepl
   const sentences = replies.flatMap(({ sentence }) => sentence ?? []);
   return {
     ...last,
-    ...(hasRows && { result: replies.flatMap(({ result }) => result) }),
+    ...(hasRows && {
+      result: replies.flatMap(({ result }) => result),
+      summary: replies.map(summarizeReply).join('; '),
+    }),
     ...(sentences.length > 0 && { sentence: sentences.join('; ') }),
   };
 }

@@ -135,6 +135,14 @@ describe('cluster health summary', () => {
     expect(formatSummary(screen)).to.equal('AVAILABLE, but the certificate of n2 expires on 2027-01-02');
   });
 
+  it('does not offer `heal` for a certificate in a narrow header', () => {
+    const faults = [{ fault: 'partition', peer: null, way: 'both', ms: null, percent: null, client: 'bob' }] as const;
+    const state = { certificate_ends: Date.UTC(2027, 0, 2), faults };
+    const screen = localClusterScreen().observe({ kind: 'status', node: 'n1', whole: false, state });
+    const { texts, remedyCommand } = summarizeHealth(screen.state);
+    expect([remedyCommand, ...texts.slice(1)]).to.deep.equal(['heal', ', with faults', '']);
+  });
+
   it('names the CA certificate that expires', () => {
     const state = { certificate_ends: Date.UTC(2027, 0, 2), expiring_ca: 'CN=Issuing' };
     const screen = localClusterScreen().observe({ kind: 'status', node: 'n1', whole: false, state });
