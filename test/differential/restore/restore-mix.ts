@@ -13,7 +13,7 @@ import { ReplicaPair } from '../replica-pair.js';
 import { checkLiveMerge, checkLiveRestore, checkMergedJobs } from './live-repair.js';
 import { describeQueue, drain, listAllIds } from './queue-views.js';
 import { repeatWithKills, restoreQueues } from './repair-commands.js';
-import { createExporter, ShardDriver } from './shard-driver.js';
+import { createExporter, ShardDriver, wallOf } from './shard-driver.js';
 
 const SNAPSHOT_ROUNDS = [15, 30, 45];
 /** The target's timeline must reach back to the times at which the jobs finished. */
@@ -145,7 +145,7 @@ export async function runRestoreMix(seed: number): Promise<ReadonlySet<string>> 
 /** A backup has deliveries, unfinished work and possibly older rules. No job that has not expired may be lost. */
 async function checkUnsettledCopy({ pair }: Snapshot, random: RandomChoices): Promise<void> {
   const exporter = createExporter(pair);
-  const copy = createEmptyTarget(pair.machine.timeline.wallAt(pair.machine.time), random);
+  const copy = createEmptyTarget(wallOf(pair), random);
   const end = copy.send.bind(copy);
   const idsByQueue = new Map<string, number[]>();
   copy.send = (operation, argument, queue) => {

@@ -1,4 +1,5 @@
 /** Sends requests to a pair of replicas, as one client that waits for each response. */
+
 import {
   encodePressureEntry,
   encodeSweepEntry,
@@ -14,10 +15,16 @@ import { ConcordError } from '../../../protocol/errors.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../../protocol/schema/operations.js';
 import { VALUE_ID_LENGTH } from '../../../protocol/schema/services/queues/job-chunks.js';
 import { declarationOf, SimulatedClients } from '../clients.js';
+import { WALL_CLOCK_START_MS } from '../housekeeping.js';
 import type { ReplicaPair } from '../replica-pair.js';
 
 const DUE_ENTRIES_MAX = 5000;
 let valueCount = 0;
+
+/** A random run can end without a known time of day, but a restore waits until its target has one. */
+export function wallOf({ machine, time }: ReplicaPair): number {
+  return machine.timeline.wallAt(time) || WALL_CLOCK_START_MS + time;
+}
 
 export class ShardDriver {
   readonly pair: ReplicaPair;
@@ -39,7 +46,7 @@ export class ShardDriver {
   }
 
   get wall(): number {
-    return this.pair.machine.timeline.wallAt(this.pair.time);
+    return wallOf(this.pair);
   }
 
   /** @throws ConcordError if the request is rejected */
