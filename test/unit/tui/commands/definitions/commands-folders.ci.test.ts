@@ -342,7 +342,7 @@ describe('CLI folder commands', function () {
     it('shows the count at the prompt of the TUI, and calls only a purge final', async () => {
       store('site/a');
       const context = createCommandContext(Object.assign(new FakeCluster(), { files: memory.files }));
-      const screen = createLiveContext(stub({ context, supervisor: undefined }), {} as never);
+      const screen = createLiveContext(stub({ context, supervisor: undefined, clients: stub() }), {} as never);
       expect(await screen.readCountedConfirmation?.('rm site --recursive')).to.match(/1 file .*`revert` can restore/);
       expect(await screen.readCountedConfirmation?.('rm site --recursive --purge')).to.match(/cannot be undone$/);
     });
