@@ -1,7 +1,9 @@
 /** Tests forced election timeouts, and their explanations, in a simulated Raft group. */
 import { expect } from 'chai';
+import type { Ballot, ReplicaHistory } from '../../../../protocol/schema/node-state.js';
 import { explainForcedTimeout, type VoterReport } from '../../../../tui/health/election-text.js';
 import { RaftCluster } from '../../../support/raft/raft-cluster.js';
+import { stub } from '../../../support/stub.js';
 
 describe('a forced election timeout', () => {
   function startCluster() {
@@ -63,22 +65,27 @@ describe('a forced election timeout', () => {
     const voters = ['n1', 'n2', 'n3'];
     const round = { term: 4, cause: 'timeout', previous_leader: 'n3', voters, votes: [], won: false } as const;
     const retried = [{ candidate: 'n1', term: 4, pre: true, refusal: null }];
-    function explain(replica: Partial<VoterReport['replica']>, history: object, ballots: readonly object[]) {
+    function explain(
+      replica: Partial<VoterReport['replica']>,
+      history: Partial<ReplicaHistory>,
+      ballots: readonly Ballot[],
+    ) {
       const forced_timeout = { count: 1, term: 3, obstacle: null, answered: ['n2', 'n3'] };
       const reportOf = (id: string): VoterReport => ({
         node: { id },
         replica: { role: 'follower', term: 3, leader: '', voters, ...(id === 'n1' && replica) },
-        history: {
+        history: stub<ReplicaHistory>({
           campaign: null,
           pre_vote: null,
+          vote: '',
           ...(id === 'n1' ? { ballots: [], forced_timeout, ...history } : { ballots }),
-        } as unknown as VoterReport['history'],
+        }),
       });
       return explainForcedTimeout(reportOf('n1'), voters.map(reportOf));
     }
 
     it('awaits the retry in the next term', () => {
-      const refused = [{ candidate: 'n1', term: 3, pre: true, refusal: 'term' }];
+      const refused = [{ candidate: 'n1', term: 3, pre: true, refusal: 'term' }] as const;
       expect(explain({}, {}, refused)).to.deep.include({ outcome: 'lost', awaited: ['n1'] });
       expect(explain({ role: 'precandidate' }, { pre_vote: round }, retried)).to.deep.equal({
         outcome: 'undecided',
