@@ -20,8 +20,9 @@ function isSatisfiedBy(
   { level, kind, names }: Permission,
   requirement: Exclude<AccessRequirement, { session: number }>,
 ): boolean {
-  if (!('kind' in requirement)) return level === requirement.level;
-  if (level !== requirement.level && !(level === 'write' && requirement.level === 'read')) return false;
+  if (!('kind' in requirement))
+    return level === requirement.level || (requirement.level === 'monitor' && kind === 'all');
+  if (level !== requirement.level && level !== 'write') return false;
   if (kind === 'all') return true;
   if (requirement.kind === 'all' || kind !== requirement.kind) return false;
   if (requirement.name === null) return true;

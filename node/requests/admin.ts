@@ -21,9 +21,9 @@ import { CONFIGURATION_ENTRY, type Configuration, NOOP_ENTRY } from '../raft/typ
 import type { Replica } from '../replication/replicas/replica.js';
 import { explainEntry } from '../state-machine/explain.js';
 import type { SkippedEntry } from '../storage/identity.js';
+import { INVITED_COMMAND } from './admin-permissions.js';
 import type { Compactor } from './compaction.js';
 import { withLeaderHint } from './redirects.js';
-import { INVITED_COMMAND } from './required-permissions.js';
 import { WorkBudget } from './work-budget.js';
 
 const LOG_ROWS_MAX = 500;

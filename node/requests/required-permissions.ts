@@ -4,35 +4,19 @@ import { parseFence } from '../../protocol/schema/fence.js';
 import { findOperation } from '../../protocol/schema/operations.js';
 import {
   type AccessRequirement,
-  BACKUP_ACCESS,
   OPERATE_ACCESS,
-  READ_ALL_ACCESS,
   readAccess,
   writeAccess,
 } from '../../protocol/schema/primitives/permissions.js';
 import { ORDER_FENCE } from '../../protocol/schema/services/queues/bullmq-format.js';
 import { decodeEnvelope } from '../../protocol/wire/envelope.js';
-import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
-import { keysOfLinesRequest } from '../cache/admin-requests.js';
+import type { WireMessage } from '../../protocol/wire/messages.js';
 import type { RequestDescription } from '../network/client.js';
+import { adminPermissions, STATUS_STREAM_ACCESS } from './admin-permissions.js';
 
 /** Chunks belong to no file name, so a user who can read any file can read every chunk whose hash they know. */
 const READ_CHUNKS: readonly AccessRequirement[] = [{ level: 'read', kind: 'file', name: null }];
 const WRITE_CHUNKS: readonly AccessRequirement[] = [{ level: 'write', kind: 'file', name: null }];
-
-/** Read-only admin requests. All others change something or are expensive for a node. */
-const MONITORING_COMMANDS: ReadonlySet<string> = new Set([
-  'status',
-  'quorum',
-  'log',
-  'messages',
-  'metrics',
-  'sessions',
-  'ring',
-  'lines',
-  'faults',
-  'compaction',
-]);
 
 /** A request that cannot be decoded needs the `operate` permission, so that other users get no further with it. */
 export function requiredAccessOf(message: WireMessage): RequestDescription {
@@ -41,11 +25,6 @@ export function requiredAccessOf(message: WireMessage): RequestDescription {
   } catch {
     return { description: message.kind, needs: OPERATE_ACCESS, principal: null };
   }
-}
-
-/** True for a request that only shows the state of nodes. */
-export function isMonitoring(message: WireMessage): boolean {
-  return message.kind === 'subscribe' || (message.kind === 'admin' && MONITORING_COMMANDS.has(message.word));
 }
 
 function decodeRequiredAccess(message: WireMessage): RequestDescription {
@@ -82,7 +61,7 @@ function decodeRequiredAccess(message: WireMessage): RequestDescription {
     case 'waits_verify':
       return needs({ session: message.session });
     case 'subscribe':
-      return needs(...READ_ALL_ACCESS);
+      return needs(...STATUS_STREAM_ACCESS);
     case 'admin':
       return { description: message.word, needs: adminPermissions(message), principal: null };
     default:
@@ -103,25 +82,3 @@ function operationAccess(operation: number, body: Buffer, name: string, fence: s
     principal: null,
   };
 }
-
-function adminPermissions({ word: command, argument }: MessageOf<'admin'>): readonly AccessRequirement[] {
-  const keys = command === 'lines' ? keysOfLinesRequest(argument) : [];
-  if (keys.length > 0) return keys.map((key) => readAccess('key', key));
-  if (command === INVITED_COMMAND) return [{ level: 'join' }];
-  if (command === 'backup' || (command === 'cache' && isFullFlush(argument))) return BACKUP_ACCESS;
-  // A trace reveals only the timings of the user's own requests and of log entries, not their contents.
-  if (command === 'trace') return [];
-  // Every client needs the cause of an outage, and already receives the members and leaders.
-  if (command === 'quorum') return [];
-  const isReadOnly =
-    MONITORING_COMMANDS.has(command) || (command === 'cache' && Object.keys(argument ?? {}).length === 0);
-  return isReadOnly ? READ_ALL_ACCESS : OPERATE_ACCESS;
-}
-
-/** True if a `cache` request only flushes, as a backup does. Any other argument would change a setting. */
-function isFullFlush(argument: unknown): boolean {
-  return Object.keys(argument ?? {}).length === 1 && (argument as { flush?: unknown }).flush === true;
-}
-
-/** The admin request with which an invited machine gets its certificate and settings. */
-export const INVITED_COMMAND = 'invited';

@@ -19,8 +19,8 @@ import { type PemFiles, parseCredentials } from '../../../protocol/tls/credentia
 import { TlsNetwork } from '../../../protocol/tls/network.js';
 import { checkCredentials } from '../../../protocol/tls/self-check.js';
 import { createSelfSigned } from '../../../protocol/tls/self-signed.js';
+import { INVITED_COMMAND } from '../../requests/admin-permissions.js';
 import type { JoinGrant } from '../../requests/invitation.js';
-import { INVITED_COMMAND } from '../../requests/required-permissions.js';
 import { type NodeConfig, reachableAddresses, readConfig, readHostEnvironment } from '../config/config.js';
 import { usageError } from '../startup/load-identity.js';
 import { CERTIFICATE_DIRECTORY, type NodeSettings } from './config-files.js';

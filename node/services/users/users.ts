@@ -2,7 +2,11 @@
 import { timingSafeEqual } from 'node:crypto';
 import { bytes, type Field, list, tuple, u53 } from '../../../protocol/encoding/fields.js';
 import type { FieldsOf } from '../../../protocol/schema/operations.js';
-import type { AccessRequirement, Permission } from '../../../protocol/schema/primitives/permissions.js';
+import {
+  type AccessRequirement,
+  LEVEL_VERSIONS,
+  type Permission,
+} from '../../../protocol/schema/primitives/permissions.js';
 import { type LimitValues, toLimitValues } from '../../../protocol/schema/services/service.js';
 import {
   CA_ID_BYTES,
@@ -207,8 +211,8 @@ export class UserService implements GroupService<typeof USER_SERVICE> {
 
   #set(argument: FieldsOf<'user.set'>, at: Position): OutcomeOf<'user.set'> {
     const { name, rights: packedPermissions, secrets: secretsToKeep, hash, ttl_ms } = argument;
-    // Release 0.2.0 cannot parse this permission, and its replicas must reach the same result.
-    if (at.rulesVersion < RULES_V4 && packedPermissions?.some(([level]) => level === 'backup'))
+    // Earlier releases cannot parse a newer permission, and their replicas must reach the same result.
+    if (packedPermissions?.some(([level]) => at.rulesVersion < LEVEL_VERSIONS[level]))
       return rejectMalformed('user.set');
     const existing = this.#table.get(name);
     if (!USER_NAME_PATTERN.test(name)) return rejection('INVALID', `a user name must be ${USER_NAME_RULE}`);

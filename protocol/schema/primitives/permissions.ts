@@ -3,11 +3,55 @@
 export const RESOURCE_KINDS = ['queue', 'lock', 'sem', 'key', 'file'] as const;
 export type ResourceKind = (typeof RESOURCE_KINDS)[number];
 
-/** `operate` permits everything. `join` only lets an invited node join. `backup` only permits taking backups. */
-export const PERMISSION_LEVELS = ['read', 'write', 'operate', 'join', 'backup'] as const;
+/** The levels in the order of their wire codes. `join` only lets an invited node join. */
+export const PERMISSION_LEVELS = [
+  'read',
+  'write',
+  'operate',
+  'join',
+  'backup',
+  'produce',
+  'consume',
+  'monitor',
+] as const;
 export type PermissionLevel = (typeof PERMISSION_LEVELS)[number];
 
-/** One permission of a user. The level `write` includes `read`. */
+/** The levels that apply to names. `write` includes the others. */
+export type NameLevel = 'read' | 'write' | 'produce' | 'consume';
+
+interface VerbDeclaration {
+  readonly help: string;
+  /** The kinds of names to which the verb applies. A verb without any applies to the cluster. */
+  readonly kinds: readonly (ResourceKind | 'all')[];
+}
+
+/** The levels that an operator can grant. */
+export const PERMISSION_VERBS = {
+  read: { help: 'inspect resources and read their contents', kinds: [...RESOURCE_KINDS, 'all'] },
+  write: { help: 'read, use, configure and delete resources', kinds: [...RESOURCE_KINDS, 'all'] },
+  produce: { help: 'add jobs and flows to queues', kinds: ['queue'] },
+  consume: { help: 'receive and process the jobs of queues', kinds: ['queue'] },
+  monitor: { help: 'see health, status, metrics and counts, but no stored data', kinds: [] },
+  backup: { help: 'take backups, which contain all data', kinds: [] },
+  operate: { help: "do everything, also with members, faults, users and other clients' locks", kinds: [] },
+} as const satisfies Record<Exclude<PermissionLevel, 'join'>, VerbDeclaration>;
+export type PermissionVerb = keyof typeof PERMISSION_VERBS;
+
+export const isPermissionVerb = (token: string): token is PermissionVerb => Object.hasOwn(PERMISSION_VERBS, token);
+
+/** The log entry version that a cluster needs to store each level. 0: the first version that has users. */
+export const LEVEL_VERSIONS: Readonly<Record<PermissionLevel, number>> = {
+  read: 0,
+  write: 0,
+  operate: 0,
+  join: 0,
+  backup: 4,
+  produce: 11,
+  consume: 11,
+  monitor: 11,
+};
+
+/** One permission of a user. */
 export interface Permission {
   readonly level: PermissionLevel;
   /** `all` covers every resource kind, and requests such as listings. '' for a level that does not apply to names. */
@@ -20,7 +64,7 @@ export interface Permission {
 export type AccessRequirement =
   /** Access to one name, or to every name that matches `name` (`isPattern`) or starts with it (`isPrefix`). */
   | {
-      readonly level: 'read' | 'write';
+      readonly level: NameLevel;
       readonly kind: ResourceKind;
       readonly name: string;
       readonly isPattern?: true;
@@ -30,7 +74,8 @@ export type AccessRequirement =
   | { readonly level: 'read' | 'write'; readonly kind: ResourceKind; readonly name: null }
   /** Read access to everything, for listings and node state. */
   | { readonly level: 'read'; readonly kind: 'all' }
-  | { readonly level: 'operate' | 'join' | 'backup' }
+  /** `read all` includes `monitor`. */
+  | { readonly level: 'operate' | 'join' | 'backup' | 'monitor' }
   /** The session must belong to the user. */
   | { readonly session: number };
 
@@ -38,6 +83,7 @@ export type AccessRequirement =
 export const NO_PERMISSION: readonly AccessRequirement[] = [];
 export const OPERATE_ACCESS: readonly AccessRequirement[] = [{ level: 'operate' }];
 export const BACKUP_ACCESS: readonly AccessRequirement[] = [{ level: 'backup' }];
+export const MONITOR_ACCESS: readonly AccessRequirement[] = [{ level: 'monitor' }];
 export const READ_ALL_ACCESS: readonly AccessRequirement[] = [{ level: 'read', kind: 'all' }];
 
 /** The access that an operation requires: fixed, or derived from the envelope's name or the decoded argument. */
@@ -80,26 +126,29 @@ export function formatPermissions(permissions: readonly Permission[]): string {
 /** Parses permissions from CLI arguments. Returns an error message if they are invalid. */
 export function parsePermissions(tokens: readonly string[]): readonly Permission[] | string {
   const permissions: Permission[] = [];
-  let level: 'read' | 'write' | null = null;
-  let needsTarget = false;
-  for (const token of tokens) {
-    if (token === 'operate' || token === 'backup') permissions.push({ level: token, kind: '', names: '' });
-    else if (token === 'read' || token === 'write') {
-      if (needsTarget)
-        return `the permission \`${level}\` needs a target, such as \`${level} queue=jobs*\` or \`${level} all\``;
-      level = token;
-      needsTarget = true;
-    } else {
-      const [, kind = '', names = ''] = /^([^=]*)(?:=(.*))?$/s.exec(token) ?? [];
-      const isAll = token === 'all';
-      if (level === null) return `a permission must start with read or write, such as \`write ${token}\``;
-      if (!isAll && (!RESOURCE_KINDS.includes(kind as ResourceKind) || names === ''))
-        return `invalid permission target ${token}: expected all, or one of ${RESOURCE_KINDS.map((validKind) => `${validKind}=name`).join(', ')}`;
-      permissions.push({ level, kind: isAll ? 'all' : (kind as ResourceKind), names: isAll ? '*' : names });
-      needsTarget = false;
+  let level: PermissionVerb | null = null;
+  for (const [i, token] of tokens.entries()) {
+    if (isPermissionVerb(token)) {
+      const { kinds }: VerbDeclaration = PERMISSION_VERBS[token];
+      const next = tokens[i + 1];
+      if (kinds.length === 0) permissions.push({ level: token, kind: '', names: '' });
+      else if (next !== undefined && !isPermissionVerb(next)) level = token;
+      else {
+        const forAll = kinds.includes('all') ? ` or \`${token} all\`` : '';
+        return `the permission \`${token}\` needs a target, such as \`${token} queue=jobs*\`${forAll}`;
+      }
+      continue;
     }
+    if (level === null)
+      return `a permission must start with read, write, produce or consume, such as \`write ${token}\``;
+    const { kinds }: VerbDeclaration = PERMISSION_VERBS[level];
+    const [, prefix, names = ''] = /^([^=]*)(?:=(.*))?$/s.exec(token) ?? [];
+    const kind = kinds.find((kind) => (kind === 'all' ? token === 'all' : kind === prefix && names !== ''));
+    if (kind === undefined) {
+      const targets = kinds.map((kind) => (kind === 'all' ? kind : `${kind}=name`));
+      return `invalid target ${token} of the permission \`${level}\`: expected ${targets.join(', ')}`;
+    }
+    permissions.push({ level, kind, names: kind === 'all' ? '*' : names });
   }
-  return needsTarget
-    ? `the permission \`${level}\` needs a target, such as \`${level} queue=jobs*\` or \`${level} all\``
-    : permissions;
+  return permissions;
 }

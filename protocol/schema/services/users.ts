@@ -7,6 +7,7 @@ import { limitedGauge } from '../primitives/metric.js';
 import { param, params } from '../primitives/params.js';
 import {
   formatPermissions,
+  LEVEL_VERSIONS,
   OPERATE_ACCESS,
   PERMISSION_LEVELS,
   type Permission,
@@ -89,6 +90,7 @@ export const USER_SERVICE = {
       needs: OPERATE_ACCESS,
       grows: true,
       argument: SET_USER_PARAMS,
+      argumentSince: ({ rights }) => Math.max(0, ...(rights ?? []).map(([level]) => LEVEL_VERSIONS[level])),
       result: tuple(named('rights', PERMISSION_LIST), named('secrets', u32)),
       description:
         'Creates or updates a user. A secret is the credential with which the user authenticates; the newest ones are kept.',

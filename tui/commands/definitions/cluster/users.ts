@@ -7,6 +7,8 @@ import { ConcordError } from '../../../../protocol/errors.js';
 import type { ResultOf } from '../../../../protocol/schema/operations.js';
 import {
   formatPermissions,
+  isPermissionVerb,
+  PERMISSION_VERBS,
   type Permission,
   parsePermissions,
 } from '../../../../protocol/schema/primitives/permissions.js';
@@ -29,6 +31,16 @@ import { AdviceError, advice, suggest } from '../../../syntax/advice.js';
 import { defineCommand } from '../define-command.js';
 
 const SECRETS_MAX = USER_SERVICE.limits.secrets_max.value;
+
+const GRANTS = Object.fromEntries(
+  Object.entries(PERMISSION_VERBS).map(([verb, { help, kinds }]) => {
+    const needs = kinds.length > 1 ? 'resources, such as queue=jobs* or all' : 'queues, such as queue=jobs*';
+    return [
+      verb,
+      { help: `allow the user to ${help}`, effect: 'changes' as const, ...(kinds.length > 0 && { needs }) },
+    ];
+  }),
+);
 
 export const USER_COMMANDS = {
   users: defineCommand({
@@ -65,21 +77,7 @@ export const USER_COMMANDS = {
         kind: 'choice',
         help: 'a permission to grant, such as read, or a change to the user, such as remove',
         choices: {
-          read: {
-            help: 'grant read access to resources',
-            effect: 'changes',
-            needs: 'resources, such as queue=jobs* or all',
-          },
-          write: {
-            help: 'grant read and write access to resources',
-            effect: 'changes',
-            needs: 'resources, such as queue=jobs* or all',
-          },
-          operate: {
-            help: "grant full access, including members, faults, users and other clients' locks",
-            effect: 'changes',
-          },
-          backup: { help: 'allow taking backups, which contain all data', effect: 'changes' },
+          ...GRANTS,
           secret: {
             help: 'issue a new login secret; the previous one stays valid until `user <name> forget`',
             effect: 'changes',
@@ -161,7 +159,7 @@ async function changeUser(
       'cannot manage users: authentication is disabled because this cluster has no TLS certificate',
     );
   }
-  if (resources.length > 0 && !['read', 'write', 'operate', 'backup'].includes(action))
+  if (resources.length > 0 && !isPermissionVerb(action))
     throw new ConcordError('USAGE', `too many arguments: \`user ${name} ${action}\` takes no further arguments`);
   if (authority !== undefined && action !== 'secret')
     throw new ConcordError('USAGE', `--authority applies only to \`user ${name} secret\``);
