@@ -22,6 +22,7 @@ function isSatisfiedBy(
 ): boolean {
   if (!('kind' in requirement))
     return level === requirement.level || (requirement.level === 'monitor' && kind === 'all');
+  if (level === 'monitor') return 'isCount' in requirement;
   if (level !== requirement.level && level !== 'write') return false;
   if (kind === 'all') return true;
   if (requirement.kind === 'all' || kind !== requirement.kind) return false;

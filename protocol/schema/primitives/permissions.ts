@@ -69,6 +69,8 @@ export type AccessRequirement =
       readonly name: string;
       readonly isPattern?: true;
       readonly isPrefix?: true;
+      /** The request returns only counts and settings, so `monitor` allows it too. */
+      readonly isCount?: true;
     }
   /** Access to at least one name of this kind. Used for file chunks, which belong to no path. */
   | { readonly level: 'read' | 'write'; readonly kind: ResourceKind; readonly name: null }
@@ -94,6 +96,13 @@ export type AccessRule<A> =
 
 export const readAccess = (kind: ResourceKind, name: string): AccessRequirement => ({ level: 'read', kind, name });
 export const writeAccess = (kind: ResourceKind, name: string): AccessRequirement => ({ level: 'write', kind, name });
+
+export const countAccess = (kind: ResourceKind, name: string): AccessRequirement => ({
+  level: 'read',
+  kind,
+  name,
+  isCount: true,
+});
 
 export const patternReadAccess = (kind: ResourceKind, pattern: string): AccessRequirement => ({
   level: 'read',
