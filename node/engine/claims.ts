@@ -9,6 +9,7 @@ import {
 } from '../../protocol/schema/primitives/permissions.js';
 import type { Revocation } from './log-entries.js';
 import { findMissingPermission } from './permissions.js';
+import { RULES_V11 } from './rules.js';
 import { type CommandId, type Effects, type Position, type Rejection, rejection } from './service.js';
 
 export interface Claim {
@@ -58,14 +59,19 @@ export class RevocationCheck {
   isIncomplete = false;
   readonly #permissionsBySession = new Map<number, readonly Permission[]>();
 
-  constructor(revocations: readonly Revocation[]) {
+  readonly rulesVersion: number;
+
+  constructor(revocations: readonly Revocation[], rulesVersion: number) {
+    this.rulesVersion = rulesVersion;
     for (const { rights, sessions } of revocations)
       for (const session of sessions) this.#permissionsBySession.set(session, rights);
     this.sessions = new Set(this.#permissionsBySession.keys());
   }
 
   readonly isForbidden = ({ session, requirement }: Claim): boolean =>
-    isForbiddenBy(this.#permissionsBySession.get(session) ?? [], requirement);
+    underRules([requirement], this.rulesVersion).some((needed) =>
+      isForbiddenBy(this.#permissionsBySession.get(session) ?? [], needed),
+    );
 
   /** Lists the claims that lack their permission, in a new array so that the caller can end them while iterating. */
   findForbidden<C extends Claim>(claims: Iterable<C> = []): C[] {
@@ -80,6 +86,22 @@ export class RevocationCheck {
       }
     return found;
   }
+}
+
+/** Before `RULES_V11`, a queue needs `write` once, in place of `consume` and `produce`, and nothing suffices instead. */
+export function underRules(
+  requirements: readonly AccessRequirement[],
+  rulesVersion: number,
+): readonly AccessRequirement[] {
+  if (rulesVersion >= RULES_V11) return requirements;
+  let consumed: string | undefined;
+  return requirements.flatMap((requirement): AccessRequirement[] => {
+    if (!('name' in requirement) || requirement.name === null) return [requirement];
+    const { level, name } = requirement;
+    if (level === 'produce' && name === consumed) return [];
+    if (level === 'consume') consumed = name;
+    return [{ ...requirement, level: level === 'read' ? level : 'write', or: [] }];
+  });
 }
 
 export function isForbiddenBy(permissions: readonly Permission[], requirement: AccessRequirement): boolean {

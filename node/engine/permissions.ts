@@ -1,5 +1,6 @@
 /** Checks permissions by the names of the resources that a request uses, never by what the request claims. */
 import type { AccessRequirement, Permission } from '../../protocol/schema/primitives/permissions.js';
+import { queueAccessToKey } from '../../protocol/schema/services/queues/bullmq-access.js';
 import { matchesGlob } from './glob.js';
 
 export function findMissingPermission(
@@ -8,12 +9,18 @@ export function findMissingPermission(
   ownsSession: (session: number) => boolean,
 ): AccessRequirement | undefined {
   if (permissions.some(({ level }) => level === 'operate')) return undefined;
-  return requirements.find(
-    (requirement) =>
-      !('session' in requirement
-        ? ownsSession(requirement.session)
-        : permissions.some((permission) => isSatisfiedBy(permission, requirement))),
-  );
+  const isMet = (requirement: AccessRequirement): boolean =>
+    'session' in requirement
+      ? ownsSession(requirement.session)
+      : permissions.some((permission) => isSatisfiedBy(permission, requirement)) ||
+        alternativesOf(requirement).some(isMet);
+  return requirements.find((requirement) => !isMet(requirement));
+}
+
+function alternativesOf(requirement: AccessRequirement): readonly AccessRequirement[] {
+  if (!('name' in requirement) || requirement.name === null) return [];
+  const { level, kind, name, or, isPrefix, isPattern } = requirement;
+  return or ?? (kind === 'key' && !isPrefix && !isPattern ? queueAccessToKey(name, level) : []);
 }
 
 function isSatisfiedBy(
@@ -22,7 +29,6 @@ function isSatisfiedBy(
 ): boolean {
   if (!('kind' in requirement))
     return level === requirement.level || (requirement.level === 'monitor' && kind === 'all');
-  if (level === 'monitor') return 'isCount' in requirement;
   if (level !== requirement.level && level !== 'write') return false;
   if (kind === 'all') return true;
   if (requirement.kind === 'all' || kind !== requirement.kind) return false;

@@ -11,6 +11,7 @@ import type { NodeFiles } from '../files/node-files.js';
 import { type Login, type RequestDescription, sendFailure } from '../network/client.js';
 import type { ClientConnection } from '../network/clients.js';
 import type { Groups } from '../replication/groups/groups.js';
+import type { Replica } from '../replication/replicas/replica.js';
 import { accessStateOf, checkLogin, checkPermissions } from './access.js';
 import type { AdminHandler } from './admin.js';
 import { isMonitoring } from './admin-permissions.js';
@@ -18,6 +19,8 @@ import type { AuditLog } from './audit.js';
 import type { CommandHandler } from './commands.js';
 import { withFileContents } from './file-contents.js';
 import type { ReadHandler } from './reads.js';
+import { checkReceivedJob } from './received-jobs.js';
+import { withLeaderHint } from './redirects.js';
 import { requiredAccessOf } from './required-permissions.js';
 import { scopeListing } from './scoped-listing.js';
 import type { SessionAddresses } from './session-addresses.js';
@@ -37,6 +40,8 @@ export interface RequestHandlers {
   readonly cache: NodeCache;
   readonly renewalGate: RenewalGate;
   readonly files: NodeFiles;
+  now(): number;
+  notLeaderError(replica: Replica): ConcordError;
   /** Reports an exception, and returns the error for the request that caused it. */
   reportException(what: string, error: unknown): ConcordError;
   /** Returns an error if this node cannot serve requests for any Raft group now, and otherwise null. */
@@ -103,15 +108,24 @@ function admitRequest(handlers: RequestHandlers, client: ClientConnection, messa
     return;
   }
   // A queued request is charged only for its own bytes.
-  const copy = Object.fromEntries(
-    Object.entries(message).map(([name, value]) => [name, Buffer.isBuffer(value) ? toOwned(value) : value]),
-  ) as unknown as WireMessage;
+  const copy = toOwnedMessage(message);
   client.enqueue(correlation, bytes, () => dispatchSafely(handlers, client, copy));
 }
 
-function dispatchSafely(handlers: RequestHandlers, client: ClientConnection, message: WireMessage): void {
+function toOwnedMessage(message: WireMessage): WireMessage {
+  return Object.fromEntries(
+    Object.entries(message).map(([name, value]) => [name, Buffer.isBuffer(value) ? toOwned(value) : value]),
+  ) as unknown as WireMessage;
+}
+
+function dispatchSafely(
+  handlers: RequestHandlers,
+  client: ClientConnection,
+  message: WireMessage,
+  isCurrent = false,
+): void {
   try {
-    dispatch(handlers, client, message);
+    dispatch(handlers, client, message, isCurrent);
   } catch (error) {
     sendFailure(
       client,
@@ -121,7 +135,8 @@ function dispatchSafely(handlers: RequestHandlers, client: ClientConnection, mes
   }
 }
 
-function dispatch(handlers: RequestHandlers, client: ClientConnection, message: WireMessage): void {
+/** `isCurrent`: the replica of the request's Raft group has passed a read barrier since the request arrived. */
+function dispatch(handlers: RequestHandlers, client: ClientConnection, message: WireMessage, isCurrent = false): void {
   const { groups, reads, commands, admin, status } = handlers;
   let denial: ConcordError | null = null;
   if (client.login !== null && 'correlation' in message) {
@@ -133,7 +148,22 @@ function dispatch(handlers: RequestHandlers, client: ClientConnection, message: 
       dispatch(handlers, client, scoped);
       return;
     }
-    client.track(message.correlation, { kind: message.kind, description: access });
+    if (!isCurrent) client.track(message.correlation, { kind: message.kind, description: access });
+    const verdict = denial ?? checkReceivedJob(groups, client.login.user, message, access, isCurrent);
+    if (verdict !== null && 'replica' in verdict) {
+      const copy = toOwnedMessage(message);
+      verdict.replica.confirmRead(handlers.now() + verdict.wait_ms, (error) => {
+        if (error === null) dispatchSafely(handlers, client, copy, true);
+        else
+          sendFailure(
+            client,
+            message.correlation,
+            withLeaderHint(error, () => handlers.notLeaderError(verdict.replica)),
+          );
+      });
+      return;
+    }
+    denial = verdict;
   }
   if (denial !== null && 'correlation' in message) {
     const isForbiddenCommand = denial.code === 'FORBIDDEN' && message.kind === 'command';

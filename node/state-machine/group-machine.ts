@@ -363,7 +363,7 @@ export class GroupMachine {
 
   /** Returns the permission revocations that would end a waiting command or a hold in this Raft group. */
   effectiveRevocations(revocations: readonly Revocation[]): Revocation[] {
-    return this.#revocations.findEffective(revocations);
+    return this.#revocations.findEffective(revocations, this.rules.version);
   }
 
   /** The log index of group `c` up to which ended sessions have been removed from this shard. */

@@ -14,6 +14,7 @@ import {
   isForbiddenBy,
   RevocationCheck,
   rejectRevokedWait,
+  underRules,
   type WaitClaim,
 } from '../engine/claims.js';
 import { hasBudget, withinBudget } from '../engine/entry-budget.js';
@@ -99,8 +100,8 @@ export class Revocations {
   }
 
   /** Returns the revocations that would end a waiting command or a hold. */
-  findEffective(revocations: readonly Revocation[]): Revocation[] {
-    const check = new RevocationCheck(revocations);
+  findEffective(revocations: readonly Revocation[], rulesVersion: number): Revocation[] {
+    const check = new RevocationCheck(revocations, rulesVersion);
     const claims = [...this.#findForbiddenWaits(check), ...this.#findForbiddenHolds(check)];
     if (check.isIncomplete) return [...revocations];
     const affected = new Set(claims.map(({ session }) => session));
@@ -109,7 +110,11 @@ export class Revocations {
 
   endWaits(revocations: readonly Revocation[], at: Position): void {
     if (at.work === undefined) {
-      this.#waits.reject(this.#findForbiddenWaits(new RevocationCheck(revocations)), at, rejectRevokedWait);
+      this.#waits.reject(
+        this.#findForbiddenWaits(new RevocationCheck(revocations, at.rulesVersion)),
+        at,
+        rejectRevokedWait,
+      );
       return;
     }
     addRows(this.#ofWaits, revocations, at);
@@ -122,7 +127,7 @@ export class Revocations {
       addRows(this.#ofHolds, revocations, at);
       return;
     }
-    const check = new RevocationCheck(revocations);
+    const check = new RevocationCheck(revocations, at.rulesVersion);
     for (const hold of this.#findForbiddenHolds(check)) hold.end(at, effects);
     if (check.isIncomplete) this.incompleteIndex = at.index;
   }
@@ -155,7 +160,7 @@ export class Revocations {
     let steps = 0;
     for (const command of this.#lanes.pendingCommandsOf(session, firstLane)) {
       if (!hasBudget(at, steps++)) return { source: 0, position: [command.lane, ''] };
-      const requirements = this.#waits.requirementsOf(command);
+      const requirements = underRules(this.#waits.requirementsOf(command), at.rulesVersion);
       this.#work.spend(1 + requirements.length);
       const requirement = requirements.findLast((needed) => isForbiddenBy(revocation.rights, needed));
       if (requirement !== undefined) this.#waits.reject([{ ...command, requirement }], at, rejectRevokedWait);
@@ -164,7 +169,10 @@ export class Revocations {
   }
 
   #examineHolds(session: number, revocation: UnfinishedRevocation, at: Position, effects: Effects): Cursor | undefined {
-    const { sessions, isForbidden } = new RevocationCheck([{ rights: revocation.rights, sessions: [session] }]);
+    const { sessions, isForbidden } = new RevocationCheck(
+      [{ rights: revocation.rights, sessions: [session] }],
+      at.rulesVersion,
+    );
     // Each hold counts as a row, so the budget ends before a list of this length does.
     const count_max = this.#work.rows_max + 1;
     let steps = 0;
@@ -177,11 +185,14 @@ export class Revocations {
     return undefined;
   }
 
-  #findForbiddenWaits({ sessions, isForbidden }: RevocationCheck): WaitClaim[] {
+  #findForbiddenWaits({ sessions, isForbidden, rulesVersion }: RevocationCheck): WaitClaim[] {
     const waits: WaitClaim[] = [];
     for (const session of [...sessions].sort((a, b) => a - b))
       for (const command of this.#lanes.pendingCommandsOf(session)) {
-        const claims = this.#waits.requirementsOf(command).map((requirement) => ({ ...command, requirement }));
+        const claims = underRules(this.#waits.requirementsOf(command), rulesVersion).map((requirement) => ({
+          ...command,
+          requirement,
+        }));
         const forbidden = claims.findLast(isForbidden);
         if (forbidden !== undefined) waits.push(forbidden);
       }

@@ -60,6 +60,13 @@ export interface Permission {
   readonly names: string;
 }
 
+export interface ReceivedJob {
+  /** A native job ID, or BullMQ's job id. */
+  readonly id: number | string;
+  /** `delivered` also covers the time after the job's attempt. */
+  readonly mustBe: 'in flight' | 'delivered';
+}
+
 /** One access that a request requires. A request is authorized only if all its requirements are met. */
 export type AccessRequirement =
   /** Access to one name, or to every name that matches `name` (`isPattern`) or starts with it (`isPrefix`). */
@@ -69,8 +76,10 @@ export type AccessRequirement =
       readonly name: string;
       readonly isPattern?: true;
       readonly isPrefix?: true;
-      /** The request returns only counts and settings, so `monitor` allows it too. */
-      readonly isCount?: true;
+      /** Other access, of which any one suffices instead. */
+      readonly or?: readonly AccessRequirement[];
+      /** A job for which `consume` suffices only if a worker has received it. */
+      readonly job?: ReceivedJob;
     }
   /** Access to at least one name of this kind. Used for file chunks, which belong to no path. */
   | { readonly level: 'read' | 'write'; readonly kind: ResourceKind; readonly name: null }
@@ -91,17 +100,22 @@ export const READ_ALL_ACCESS: readonly AccessRequirement[] = [{ level: 'read', k
 /** The access that an operation requires: fixed, or derived from the envelope's name or the decoded argument. */
 export type AccessRule<A> =
   | readonly AccessRequirement[]
-  | { readonly fromName: (name: string) => AccessRequirement }
+  | {
+      readonly fromName: (name: string) => AccessRequirement;
+      /** Returns the access that replaces that of `fromName` for this argument, if any. */
+      readonly fromArgument?: (argument: A, name: string) => AccessRequirement | undefined;
+    }
   | ((argument: A, name: string) => readonly AccessRequirement[]);
 
 export const readAccess = (kind: ResourceKind, name: string): AccessRequirement => ({ level: 'read', kind, name });
 export const writeAccess = (kind: ResourceKind, name: string): AccessRequirement => ({ level: 'write', kind, name });
 
+/** For a request that returns only counts and settings. */
 export const countAccess = (kind: ResourceKind, name: string): AccessRequirement => ({
   level: 'read',
   kind,
   name,
-  isCount: true,
+  or: MONITOR_ACCESS,
 });
 
 export const patternReadAccess = (kind: ResourceKind, pattern: string): AccessRequirement => ({

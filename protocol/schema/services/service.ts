@@ -168,7 +168,13 @@ function createOperation<L extends Argument, R>(
     grows: typeof grows === 'function' ? grows : () => grows,
     needs(body, name) {
       if (typeof needs === 'function') return needs(toFields(argument.check(decode(body))), name);
-      return 'fromName' in needs ? [needs.fromName(name)] : needs;
+      if (!('fromName' in needs)) return needs;
+      try {
+        return [needs.fromArgument?.(toFields(argument.check(decode(body))), name) ?? needs.fromName(name)];
+      } catch {
+        // A user with this access gets the error that describes the invalid argument.
+        return [needs.fromName(name)];
+      }
     },
     ...rest,
     ...((argumentSince || hasNewerPart(argument, spec.since)) && { argumentSince: sinceOf }),

@@ -8,8 +8,8 @@ import { type Decoded, param, params } from '../primitives/params.js';
 import { type AccessRequirement, readAccess, writeAccess } from '../primitives/permissions.js';
 import { EVICTABLE, EXPIRY, KEY, KEY_CONDITION, KEY_NAMING, VALUE } from './cache.js';
 import { ADD_RESULTS, ADDRESSED_JOBS } from './queues/jobs.js';
+import { handoverAccess } from './queues/queue-access.js';
 import { JOB_RESULT, RECEIPT } from './queues/queue-fields.js';
-import { DEFAULT_QUEUE } from './queues/queue-model.js';
 import { QUEUE_SERVICE } from './queues/queues.js';
 import { command, limit } from './service.js';
 
@@ -51,8 +51,9 @@ export function transactionAccess({ checks, writes, acks, jobs }: Transaction): 
   return [
     ...checks.map(([key]) => readAccess('key', key)),
     ...writes.map(([key]) => writeAccess('key', key)),
-    ...[...new Set([...acks, ...jobs].map(([queue]) => queue))].map((queue) =>
-      writeAccess('queue', queue || DEFAULT_QUEUE),
+    ...handoverAccess(
+      acks.map(([queue]) => queue),
+      jobs.map(([queue]) => queue),
     ),
   ];
 }

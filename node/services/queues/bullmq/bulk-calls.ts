@@ -5,6 +5,7 @@ import { fromPairs } from '../../../../protocol/schema/primitives/named-values.j
 import type { BullMQJobState } from '../../../../protocol/schema/services/queues/bullmq.js';
 import { BULLMQ_SERVICE } from '../../../../protocol/schema/services/queues/bullmq.js';
 import { QUEUE_DEFAULTS } from '../../../../protocol/schema/services/queues/queue-settings.js';
+import { QUEUE_THROTTLE_SERVICE } from '../../../../protocol/schema/services/queues/queue-throttles.js';
 import { firstItems, hasBudget } from '../../../engine/entry-budget.js';
 import { RULES_V11 } from '../../../engine/rules.js';
 import {
@@ -25,6 +26,7 @@ import { saturatingAdd } from '../lifecycle/message-lifecycle.js';
 import { adoptQueue } from '../successors/new-jobs.js';
 import { freeDedupIdOf } from './dedup-ids.js';
 import type { JobChanges } from './job-changes.js';
+import { openQueue, recordEvents } from './queue-setup.js';
 import { countInState, listState } from './state-lists.js';
 import type { BullMQContext, StoredJobs } from './stored-jobs.js';
 import { refuse } from './stored-jobs.js';
@@ -44,6 +46,8 @@ const ZERO_GRACE_MS = 100;
 /** A parent stays if its remaining children are in other queues. */
 const OBLITERATED_STATES = ['active', 'delayed', 'completed', 'waiting', 'prioritized', 'failed'] as const;
 
+const NOTHING_COUNTED: OutcomeOf<'bullmq.manage'> = encodeResult([0, [], []]);
+
 export class BulkCalls {
   readonly #jobs: StoredJobs;
   readonly #lifecycle: MessageLifecycle;
@@ -62,6 +66,9 @@ export class BulkCalls {
     const fields = fromPairs(pairs);
     const { value = 0, cursor: [total = 0] = [] } = fields;
     if (action === 'limit') return this.#exhaustLimiter(queue, value, at);
+    if (action === 'throttle') return this.#throttle(queue, value, at);
+    if (action === 'open') return openQueue(this.#jobs, queue, fields.library, at) ?? NOTHING_COUNTED;
+    if (action === 'record_events') return recordEvents(this.#lifecycle, queue, at) ?? NOTHING_COUNTED;
     if (action === 'trim_events') {
       const [count, hasMore] = this.#lifecycle.events.trim(queue, value, at);
       return encodeResult([saturatingAdd(total, count), hasMore ? [saturatingAdd(total, count)] : [], []]);
@@ -78,12 +85,21 @@ export class BulkCalls {
     return full ?? encodeResult([Number(left_ms > 0), [], []]);
   }
 
+  /** Exhausting the limiter starts a new window, with which a worker could escape an operator's limit. */
+  #throttle(queue: string, ms: number, at: Instant): OutcomeOf<'bullmq.manage'> {
+    const [count, left_ms] = this.#jobs.queues.windows.get(queue, at);
+    const isOwnWindow = count < Number.MAX_SAFE_INTEGER && this.#jobs.globalLimitOf(queue, at) === undefined;
+    if (left_ms <= ms || isOwnWindow) return this.#exhaustLimiter(queue, ms, at);
+    const pause_ms = Math.min(ms, QUEUE_THROTTLE_SERVICE.limits.pause_ms_max.value);
+    return this.#lifecycle.queueThrottles.pause(queue, pause_ms, at.date) ?? NOTHING_COUNTED;
+  }
+
   #obliterate(queue: string, { force, cursor }: Fields, at: Position): OutcomeOf<'bullmq.manage'> | BlockedKey {
     const state = OBLITERATED_STATES.find((name) => !listState(this.#lifecycle, queue, name, [], false).next().done);
     if (state === 'active' && !force && !cursor?.length) return refuse('activeJobs');
     if (state !== undefined) return this.#runPage(queue, 'obliterate', { state }, at);
     this.#jobs.queues.windows.set(queue, 0, 0, at);
-    return this.#lifecycle.settings.update(queue, QUEUE_DEFAULTS, at) ?? encodeResult([0, [], []]);
+    return this.#lifecycle.settings.update(queue, QUEUE_DEFAULTS, at) ?? NOTHING_COUNTED;
   }
 
   /**

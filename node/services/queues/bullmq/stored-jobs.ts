@@ -30,7 +30,7 @@ type StateChanges = NonNullable<JobUpdate['state']>;
 
 const SCHEDULER_JOB_ID = /^repeat:(.*):(\d+)$/s;
 /** Larger metadata is not the backend's. It is ignored, because one command can read it once for each of its jobs. */
-const META_BYTES_MAX = 16 << 10;
+export const META_BYTES_MAX = 16 << 10;
 const COUNTER_NAMES = ['attemptsMade', 'starts', 'stalls', 'retriedAfter', 'priority'];
 
 const VISIBILITY_MS_MAX = QUEUE_SERVICE.limits.visibility_ms_max.value;

@@ -1,6 +1,7 @@
 /** Lists what sessions wait for and hold in queues, so that it can be revoked if their user loses a permission. */
 
-import { type AccessRequirement, readAccess, writeAccess } from '../../../../protocol/schema/primitives/permissions.js';
+import { type AccessRequirement, readAccess } from '../../../../protocol/schema/primitives/permissions.js';
+import { queueAccess } from '../../../../protocol/schema/services/queues/queue-access.js';
 import type { ClaimPosition, HoldClaim, HoldScan } from '../../../engine/claims.js';
 import type { CommandId, Effects, Position } from '../../../engine/service.js';
 import type { WaitQueues } from '../../../engine/wait-queues.js';
@@ -18,7 +19,7 @@ export function queueWaitClaims(
   lifecycle: MessageLifecycle,
 ): AccessRequirement[] {
   const consumer = waiters.find(session, lane);
-  if (consumer !== undefined) return [writeAccess('queue', consumer.name)];
+  if (consumer !== undefined) return [queueAccess(consumer.name, 'consume')];
   const listener = lifecycle.events.findListener(session, lane);
   return listener === undefined ? [] : [readAccess('queue', listener.name)];
 }
@@ -44,7 +45,7 @@ export function* queueHoldClaims(
     session,
     position,
     perEntry_max,
-    requirement: writeAccess('queue', queue),
+    requirement: queueAccess(queue, 'consume'),
     end(at, effects) {
       messages.setTime(at.time);
       release(at);
@@ -62,7 +63,7 @@ export function* queueHoldClaims(
         ENDED_HOLDS_PER_ENTRY_MAX,
       );
   const isWanted = (queue: string, session: number) =>
-    isForbidden({ session, requirement: writeAccess('queue', queue) });
+    isForbidden({ session, requirement: queueAccess(queue, 'consume') });
   for (const [queue, id, session] of messages.inFlightMessagesOf(sessions, count_max, isWanted))
     yield createClaim(session, queue, IN_FLIGHT, (at) => {
       const location = messages.find(queue)?.find(id);

@@ -2,6 +2,7 @@
 import type { StreamReadRaw } from 'bullmq';
 import { ConcordError } from '../../../errors.js';
 import { fromPairs } from '../../../schema/primitives/named-values.js';
+import { EVENT_RETENTION_MS } from '../../../schema/services/queues/bullmq-format.js';
 import { isChildFailure } from '../../../wire/released-texts.js';
 import { RESULT_GONE } from '../../queues/chunked/results.js';
 import type { Cluster, JobEvent, LifecycleEvent } from '../../types.js';
@@ -14,8 +15,6 @@ import type { NativeQueue } from './native-queue.js';
 type NativeEvent = Exclude<JobEvent | LifecycleEvent, { kind: 'over' | 'missed' }>;
 type Fields = Readonly<Record<string, unknown>>;
 
-/** How long a listener can resume with `lastEventId`, unless the queue has its own `keep_ms`. */
-const RETENTION_MS = 3_600_000;
 const ENDING_EVENTS: ReadonlySet<unknown> = new Set(['completed', 'failed', 'removed']);
 const BULLMQ_STATE_NAMES: Readonly<Record<string, string>> = {
   ready: 'wait',
@@ -28,11 +27,14 @@ const BULLMQ_STATE_NAMES: Readonly<Record<string, string>> = {
  * A queue records events from its first `QueueEvents` on, because they cost more than the rest of a job. Returns true if
  * the queue already recorded them.
  */
-export async function enableEvents({ handle, options }: NativeQueue): Promise<boolean> {
+export async function enableEvents(queue: NativeQueue): Promise<boolean> {
+  const { handle, options } = queue;
   const { keep_ms, lifecycle_events, reposition } = await handle.settings({}, options);
   const wasEnabled = keep_ms > 0 && lifecycle_events;
   if (!wasEnabled || !reposition)
-    await handle.settings({ keep_ms: keep_ms || RETENTION_MS, lifecycle_events: true, reposition: true }, options);
+    await queue.administer('record_events', {}, () =>
+      handle.settings({ keep_ms: keep_ms || EVENT_RETENTION_MS, lifecycle_events: true, reposition: true }, options),
+    );
   return wasEnabled;
 }
 

@@ -11,7 +11,7 @@ import type { Client } from '../../cluster.js';
 import type { WaitListeners } from '../../session/calls/call.js';
 import type { Cache, Cluster, Queue } from '../../types.js';
 import type { Connection } from './connection.js';
-import { unsupported } from './failures.js';
+import { hasCode, unsupported } from './failures.js';
 import { COMMAND_BYTES_MAX, COMMAND_JOBS_MAX, type Pipeline } from './pipeline.js';
 import type { SharedState } from './shared-state.js';
 import { toWellFormed } from './well-formed.js';
@@ -37,6 +37,7 @@ export class NativeQueue {
   /** The client with which the queue's Redis server was last checked. */
   #checked: Cluster | undefined;
   #sharedStatus: Promise<ResultOf<'bullmq.status'>> | undefined;
+  readonly #narrowActions = new Set<string>();
 
   constructor(connection: Connection, prefix: string, name: string) {
     this.connection = connection;
@@ -175,6 +176,23 @@ export class NativeQueue {
       if (next.length === 0) return value;
       cursor = next;
     }
+  }
+
+  /**
+   * Runs `change`, which needs `write`. If that is forbidden, runs the action of `bullmq.manage` that does the same
+   * within an operator's limits. Clusters of 0.10.0 have neither the action nor the permissions that need it.
+   */
+  async administer(
+    ...[action, fields, change]: [...Parameters<NativeQueue['manage']>, () => Promise<unknown>]
+  ): Promise<void> {
+    try {
+      // Each forbidden attempt is a line in the audit log.
+      if (!this.#narrowActions.has(action)) return void (await change());
+    } catch (error) {
+      if (!hasCode(error, 'FORBIDDEN')) throw error;
+    }
+    await this.manage(action, fields);
+    this.#narrowActions.add(action);
   }
 
   /** Runs all pages of a bulk call. */

@@ -12,7 +12,7 @@ import {
 } from '../../../schema/services/queues/bullmq.js';
 import type { StoredScheduler } from '../../../schema/services/queues/bullmq-format.js';
 import { INLINE_JSON_BYTES_MAX } from '../../session/chunked/value-positions.js';
-import { rethrowRefusal } from './failures.js';
+import { hasCode, rethrowRefusal } from './failures.js';
 import { checkSize, toMs, toPlacement } from './job-format.js';
 import { type NativeQueue, resolveRange, sliceRange } from './native-queue.js';
 import { toOptionsJson, toWellFormed } from './well-formed.js';
@@ -73,7 +73,15 @@ export function createSchedulerMethods(queue: NativeQueue) {
       return next && SCHEDULED_JOB.toFields(next).jobId;
     },
     removeJobScheduler: async (id) => Number((await send(id, 'remove', {})) === null),
-    isJobScheduler: async (id) => (await read(id)) !== undefined,
+    async isJobScheduler(id) {
+      try {
+        return (await read(id)) !== undefined;
+      } catch (error) {
+        // A worker asks before it adds the next run, and the shard then checks that the scheduler exists.
+        if (queue.connection.isWorker && hasCode(error, 'FORBIDDEN')) return true;
+        throw error;
+      }
+    },
     getJobSchedulerData: async (id) => Object.fromEntries((await toFields(id))[0]),
     async getJobScheduler(id) {
       const [fields, next] = await toFields(id);

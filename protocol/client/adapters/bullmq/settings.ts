@@ -50,10 +50,14 @@ export function createSettingsMethods(queue: NativeQueue) {
     // Each new `Queue` sets the same values again.
     const changed = Object.keys(values).filter((name) => known[name] !== values[name]);
     if (changed.length === 0) return 0;
-    await changeMetadata(queue, (current) => ({
-      ...current,
-      fields: JSON.parse(JSON.stringify({ ...current.fields, ...values })),
-    }));
+    const write = () =>
+      changeMetadata(queue, (current) => ({
+        ...current,
+        fields: JSON.parse(JSON.stringify({ ...current.fields, ...values })),
+      }));
+    const { version, 'opts.maxLenEvents': maxLenEvents, ...others } = values;
+    if (version === undefined || maxLenEvents === undefined || Object.keys(others).length > 0) await write();
+    else await queue.administer('open', { library: [version, maxLenEvents] }, write);
     // Release 0.4.0 has also stored the global rate limit as a setting, which would outlast the change.
     if ('max' in values && known['max']) await queue.handle.settings(NO_RATE_LIMIT, queue.options);
     return changed.filter((name) => known[name] === undefined || values[name] === undefined).length;
@@ -100,7 +104,10 @@ export function createSettingsMethods(queue: NativeQueue) {
         : writeFields(Object.fromEntries(names.map((name) => [toWellFormed(name), undefined]))),
     pause: async (paused) => void (await queue.command('queue.configure', [[['paused', paused]]])),
     isMaxed: async () => (await queue.status()).maxed === true,
-    setRateLimit: async (duration_ms) => void (await queue.manage('limit', { value: Math.max(1, toMs(duration_ms)) })),
+    setRateLimit(duration_ms) {
+      const fields = { value: Math.max(1, toMs(duration_ms)) };
+      return queue.administer('throttle', fields, () => queue.manage('limit', fields));
+    },
     removeRateLimitKey: async () => (await queue.manage('limit', {})).count,
     async getRateLimitTtl(maxJobs) {
       const { window: [count, left_ms, globalMax] = [0, 0, 0] } = await queue.status();

@@ -105,6 +105,9 @@ export function bullMQKeyOf(queue: string, kind: BullMQKeyKind, id = ''): string
     : start + hashIfLonger(escapeText(id), LIMITS.name_length_max - start.length);
 }
 
+/** How long a listener can resume with `lastEventId`, unless the queue has its own `keep_ms`. */
+export const EVENT_RETENTION_MS = 3_600_000;
+
 export const ORDER_LOCK = 'concord.bullmq-order';
 
 /**

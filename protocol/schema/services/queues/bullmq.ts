@@ -18,12 +18,13 @@ import { clamped, identifier, opaqueBytes, quantity, ranged } from '../../primit
 import { fromPairs, namedFields, namedParams, type ValuesByName } from '../../primitives/named-values.js';
 import { param, params, soleParam } from '../../primitives/params.js';
 import type { AccessRequirement } from '../../primitives/permissions.js';
-import { readAccess, writeAccess } from '../../primitives/permissions.js';
 import { formatCounted } from '../command-format.js';
 import { command, limit, read } from '../service.js';
+import { accessToAdd, accessToChange, accessToManage, accessToSchedule, adoptingAccess } from './bullmq-access.js';
 import { type BullMQKeyKind, bullMQKeyOf } from './bullmq-format.js';
 import { CHILD_STANDINGS, OPEN_CHILD_POLICIES } from './flows.js';
 import { LOG_LINES } from './job-updates.js';
+import { CONSUMES_JOBS, jobAccess, queueAccess } from './queue-access.js';
 import {
   BODY,
   body,
@@ -233,21 +234,14 @@ export type FetchFields = ValuesByName<FieldValue<typeof FETCH>[number]>;
 export type ChangeFields = ValuesByName<FieldValue<typeof CHANGE_FIELDS>[number]>;
 export type SchedulerFields = ValuesByName<FieldValue<typeof SCHEDULER_FIELDS>[number]>;
 
-/** Returns the permissions for adding jobs: to their queues and their parents' queues, and to their expiring ids. */
-function accessToAdd(jobs: readonly BullMQJob[], name: string): AccessRequirement[] {
-  const queues = new Set([queueOrDefault(name)]);
-  const keys: string[] = [];
-  for (const { fields } of jobs.map(BULLMQ_JOB.toFields)) {
-    const { queue = name, parent, dedup, ttl_ms } = fromPairs(fields);
-    queues.add(queueOrDefault(queue)).add(queueOrDefault(parent?.[0] ?? queue));
-    if (dedup !== undefined && ttl_ms) keys.push(bullMQKeyOf(queue, 'deduplication', dedup));
-  }
-  return [...Array.from(queues, (queue) => writeAccess('queue', queue)), ...keys.map((key) => writeAccess('key', key))];
-}
+const toAdditions = (jobs: readonly BullMQJob[]) => jobs.map((job) => fromPairs(BULLMQ_JOB.toFields(job).fields));
 
 function accessToList(queue: string, kind: BullMQKeyKind): AccessRequirement[] {
   return [{ level: 'read', kind: 'key', name: bullMQKeyOf(queueOrDefault(queue), kind), isPrefix: true }];
 }
+
+/** The actions of `bullmq.manage` with which a client that lacks `write` sets up its queue, or slows it down. */
+const CLIENT_ACTIONS = ['open', 'record_events', 'throttle'] as const;
 
 const WRITE = { since: 6, isOrdered: true, ...WRITES_QUEUE } as const;
 const READ = { since: 6, isOrdered: true, ...READS_QUEUE } as const;
@@ -329,7 +323,7 @@ export const BULLMQ_SERVICE = {
       addsJobs: true,
       lasting: ['wait'],
       grows: true,
-      needs: ({ jobs }, queue) => accessToAdd(jobs, queue),
+      needs: ({ jobs }, queue) => accessToAdd(toAdditions(jobs), queue),
       argument: params(
         NOW,
         param('jobs', JOBS, 'the jobs to add'),
@@ -343,7 +337,7 @@ export const BULLMQ_SERVICE = {
     'bullmq.stage': command(42, {
       ...WRITE,
       grows: true,
-      needs: ({ jobs }, queue) => accessToAdd(jobs ?? [], queue),
+      needs: ({ jobs }, queue) => accessToAdd(toAdditions(jobs ?? []), queue),
       argument: params(
         param('upload', upload, 'a number that the client chooses'),
         param('jobs', orNull(JOBS), 'the jobs to store'),
@@ -357,6 +351,7 @@ export const BULLMQ_SERVICE = {
     }),
     'bullmq.work': command(43, {
       ...WRITE,
+      needs: { fromName: (queue) => adoptingAccess(queue, 'consume') },
       reservesMessages: true,
       isWorkLoop: true,
       needsKeepalive: true,
@@ -375,6 +370,7 @@ export const BULLMQ_SERVICE = {
     }),
     'bullmq.close': command(148, {
       ...WRITE,
+      needs: CONSUMES_JOBS.needs,
       since: 11,
       argument: params(),
       result: flag,
@@ -385,6 +381,7 @@ export const BULLMQ_SERVICE = {
     }),
     'bullmq.change': command(44, {
       ...WRITE,
+      needs: { ...WRITES_QUEUE.needs, fromArgument: ({ job, action }, queue) => accessToChange(queue, job, action) },
       lasting: ['wait'],
       argument: params(
         JOB,
@@ -414,12 +411,12 @@ export const BULLMQ_SERVICE = {
         covers: ({ action, fields }) =>
           action === 'limit'
             ? Boolean(fromPairs(fields).value)
-            : action !== 'retry' && action !== 'promote' && action !== 'stalled',
+            : action !== 'retry' && action !== 'promote' && action !== 'stalled' && action !== 'open',
         isLaterPage: ({ fields }) => Boolean(fromPairs(fields).cursor?.length),
         progress([count, next], { action, fields }) {
           // The count includes that of the cursor, except for `obliterate`, which counts each page from 0.
           const [earlier = 0] = (action !== 'obliterate' && fromPairs(fields).cursor) || [];
-          const removesJobs = action !== 'limit' && action !== 'trim_events';
+          const removesJobs = action === 'clean' || action === 'drain' || action === 'obliterate';
           return { jobs: removesJobs ? count - earlier : null, isLast: next.length === 0 };
         },
         details({ fields }) {
@@ -428,9 +425,21 @@ export const BULLMQ_SERVICE = {
         },
       },
       ...WRITE,
+      needs: { ...WRITES_QUEUE.needs, fromArgument: ({ action }, queue) => accessToManage(queue, action) },
+      argumentSince: ({ action }) => (CLIENT_ACTIONS.some((newer) => newer === action) ? 11 : 0),
       lasting: ['wait'],
       argument: params(
-        action('clean', 'drain', 'retry', 'promote', 'stalled', 'obliterate', 'trim_events', 'limit'),
+        action(
+          'clean',
+          'drain',
+          'retry',
+          'promote',
+          'stalled',
+          'obliterate',
+          'trim_events',
+          'limit',
+          ...CLIENT_ACTIONS,
+        ),
         fields(
           namedFields({
             state,
@@ -440,21 +449,20 @@ export const BULLMQ_SERVICE = {
             force: flag,
             cursor,
             ids: { ...list(identifier('id', u53), JOBS_MAX), since: 11 },
+            library: { ...tuple(name, name), since: 11 },
           }),
         ),
       ),
       result: MANAGE_RESULT,
-      description: `Runs one page of a bulk call of BullMQ. \`age_ms\` selects finished jobs, and the Unix time \`before\` selects others. With \`ids\`, the call examines only these native IDs, in their order. \`value\` is the maximum number of jobs to clean, the number of events to keep, or for \`limit\` the ms for which the rate limiter stays exhausted. A job whose lock has expired stays active until \`stalled\` requeues it. Result: the client repeats the command with the cursor until that is empty. ${WAITS}`,
+      description: `Runs one page of a bulk call of BullMQ. \`age_ms\` selects finished jobs, and the Unix time \`before\` selects others. With \`ids\`, the call examines only these native IDs, in their order. \`value\` is the maximum number of jobs to clean, the number of events to keep, or for \`limit\` the ms for which the rate limiter stays exhausted. A job whose lock has expired stays active until \`stalled\` requeues it. Three actions cannot lift an operator's limit: \`open\` stores \`library\`, which is \`[version, maxLenEvents]\`, in the queue's metadata; \`record_events\` turns on the lifecycle events, and keeps any retention period; \`throttle\` is like \`limit\`, but pauses the queue for \`value\` ms if it would end a longer limit or the window of a global rate limit. Result: the client repeats the command with the cursor until that is empty. ${WAITS}`,
       text: ({ action }, queue) => `${queuePrefix(queue)}bullmq ${action}`,
     }),
     'bullmq.schedule': command(46, {
       audit: { covers: ({ action }) => action === 'remove', details: ({ id }) => ({ id }) },
       ...WRITE,
       lasting: ['wait'],
-      needs: ({ id }, queue) => [
-        writeAccess('queue', queueOrDefault(queue)),
-        writeAccess('key', bullMQKeyOf(queue, 'scheduler', id)),
-      ],
+      needs: ({ id, action, fields }, queue) =>
+        accessToSchedule(queue, id, action === 'advance' ? (fromPairs(fields).producer ?? '') : undefined),
       argument: params(
         param('id', longText, 'the id of the scheduler'),
         action('upsert', 'advance', 'remove'),
@@ -488,6 +496,13 @@ export const BULLMQ_SERVICE = {
     }),
     'bullmq.job': read(52, {
       ...READ,
+      needs: {
+        ...READS_QUEUE.needs,
+        fromArgument: ({ job, parts }, queue) =>
+          parts.length > 0 && parts.every((part) => part === 'body' || part === 'saved')
+            ? jobAccess(queue, 'read', job, 'in flight')
+            : undefined,
+      },
       argument: params(JOB, param('parts', list(oneOf('body', 'result', 'saved', 'log'), 4), 'the parts to return')),
       result: namedFields({
         state,
@@ -538,7 +553,7 @@ export const BULLMQ_SERVICE = {
       ...READ,
       since: 7,
       isUnlogged: true,
-      needs: ({ queues }) => queues.map((queue) => readAccess('queue', queueOrDefault(queue))),
+      needs: ({ queues }) => queues.map((queue) => queueAccess(queue, 'consume', 'read')),
       argument: params(
         param('queues', list(name, JOBS_MAX), 'the queues to check, which must be in one shard'),
         param('within_ms', quantity('within_ms', u32), 'how far to look ahead'),
@@ -550,6 +565,7 @@ export const BULLMQ_SERVICE = {
     }),
     'bullmq.children': read(55, {
       ...READ,
+      needs: { ...READS_QUEUE.needs, fromArgument: ({ job }, queue) => jobAccess(queue, 'read', job, 'delivered') },
       argument: params(
         JOB,
         param('standings', list(oneOf(...CHILD_STANDINGS), CHILD_STANDINGS.length), 'the standings to list'),

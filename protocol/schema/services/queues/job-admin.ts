@@ -10,6 +10,7 @@ import { type Decoded, param, params } from '../../primitives/params.js';
 import { writeAccess } from '../../primitives/permissions.js';
 import { formatExactMs, formatMsFlag } from '../command-format.js';
 import { command, limit, read, scaledLimit } from '../service.js';
+import { CONSUMES_JOBS, jobAccess } from './queue-access.js';
 import { delay_ms, id, JOB_ID, jobKey, name, priority } from './queue-fields.js';
 import { MESSAGE_STATES, QUEUE_NAMING, queueOrDefault, queuePrefix, READS_QUEUE, WRITES_QUEUE } from './queue-model.js';
 import { FINISHED_JOBS_MAX } from './queue-settings.js';
@@ -129,7 +130,13 @@ export const JOB_ADMIN_SERVICE = {
     }),
     'queue.lookup': read(211, {
       since: 5,
+      // A worker reads a chunked body again if it is replaced during its download.
       ...READS_QUEUE,
+      needs: {
+        ...READS_QUEUE.needs,
+        fromArgument: ({ id, key, unique }, queue) =>
+          id !== undefined && (key ?? unique) === undefined ? jobAccess(queue, 'read', id, 'in flight') : undefined,
+      },
       argument: namedParams(
         JOB_ID,
         param('key', jobKey, 'the key of the job'),
@@ -268,7 +275,7 @@ export const JOB_ADMIN_SERVICE = {
     }),
     'queue.removals': read(205, {
       since: 4,
-      ...WRITES_QUEUE,
+      ...CONSUMES_JOBS,
       argument: params(param('known', orNull(identifier('count', u53)), 'the last count received, or nil')),
       result: u53,
       subscription: {

@@ -6,7 +6,8 @@ import { limitedGauge } from '../../primitives/metric.js';
 import { param, params } from '../../primitives/params.js';
 import { command, limit, read, scaledLimit } from '../service.js';
 import { JOB_REFERENCE } from './bullmq.js';
-import { queuePrefix, READS_QUEUE, WRITES_QUEUE } from './queue-model.js';
+import { onQueue } from './queue-access.js';
+import { queuePrefix } from './queue-model.js';
 
 export const VALUE_ID_LENGTH = 32;
 /** The size of each chunk of a value except the last. */
@@ -51,7 +52,7 @@ export const JOB_CHUNK_SERVICE = {
   operations: {
     'queue.upload': command(143, {
       since: 8,
-      ...WRITES_QUEUE,
+      ...onQueue('produce', 'consume'),
       grows: true,
       argument: params(
         ID,
@@ -67,7 +68,8 @@ export const JOB_CHUNK_SERVICE = {
     }),
     'queue.download': read(145, {
       since: 8,
-      ...READS_QUEUE,
+      // The ID of a value is random, so a worker knows only those of the jobs that it has received.
+      ...onQueue('read', 'consume'),
       argument: params(ID, INDEX),
       result: orNull(chunk),
       description:
@@ -77,7 +79,7 @@ export const JOB_CHUNK_SERVICE = {
     'queue.release_value': command(146, {
       since: 8,
       isHousekeeping: true,
-      ...WRITES_QUEUE,
+      ...onQueue('produce', 'consume'),
       argument: params(ID),
       result: orNull(u32),
       description:

@@ -7,6 +7,7 @@ import { namedFields, namedParams, type ValuesByName } from '../../primitives/na
 import { param } from '../../primitives/params.js';
 import { formatExactMs } from '../command-format.js';
 import { command, limit, read } from '../service.js';
+import { queueAccess } from './queue-access.js';
 import { body, delay_ms, delivery, id, priority, reason, stackTrace } from './queue-fields.js';
 import { QUEUE_LIMIT_DECLARATIONS, queuePrefix, READS_QUEUE, WRITES_QUEUE } from './queue-model.js';
 
@@ -71,6 +72,10 @@ export const JOB_UPDATE_SERVICE = {
       handlesJobs: true,
       since: 5,
       ...WRITES_QUEUE,
+      needs: {
+        ...WRITES_QUEUE.needs,
+        fromArgument: ({ delivery }, queue) => (delivery === undefined ? undefined : queueAccess(queue, 'consume')),
+      },
       argument: UPDATE,
       result: namedFields({ log_lines: u32 }),
       description:
@@ -85,6 +90,11 @@ export const JOB_UPDATE_SERVICE = {
     'queue.state': read(227, {
       since: 5,
       ...READS_QUEUE,
+      needs: {
+        ...READS_QUEUE.needs,
+        fromArgument: ({ delivery }, queue) =>
+          delivery === undefined ? undefined : queueAccess(queue, 'consume', 'read'),
+      },
       argument: namedParams(JOB, DELIVERY),
       result: SAVED_STATE,
       description:

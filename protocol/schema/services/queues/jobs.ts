@@ -5,14 +5,14 @@ import { LIMITS } from '../../../limits.js';
 import { quantity, ranged } from '../../primitives/bounds.js';
 import { limitedGauge } from '../../primitives/metric.js';
 import { param, params } from '../../primitives/params.js';
-import { writeAccess } from '../../primitives/permissions.js';
 import { formatCounted, formatMsgpack } from '../command-format.js';
 import { command, scaledLimit } from '../service.js';
 import { HEADER_LIMITS } from './job-headers.js';
 import { formatJobOptions, JOB_OPTION_LIST } from './job-options.js';
+import { handoverAccess, PRODUCES_JOBS } from './queue-access.js';
 import { WORK_ACK } from './queue-delivery.js';
 import { BODY, id, RECEIPT, TARGET_QUEUE } from './queue-fields.js';
-import { DEFAULT_QUEUE, QUEUE_NAMING, queuePrefix, WRITES_QUEUE } from './queue-model.js';
+import { QUEUE_NAMING, queuePrefix } from './queue-model.js';
 import { QUEUE_SERVICE } from './queues.js';
 
 const { messages_per_command_max: batchLimit } = QUEUE_SERVICE.limits;
@@ -37,8 +37,7 @@ export const COMMIT_RESULT = params(
 export type AddressedJob = FieldValue<typeof ADDRESSED_JOBS>[number];
 export type AddResult = FieldValue<typeof ADD_RESULTS>[number];
 
-const accessToQueues = (name: string, jobs: readonly AddressedJob[]) =>
-  [...new Set([name, ...jobs.map(([queue]) => queue)])].map((queue) => writeAccess('queue', queue || DEFAULT_QUEUE));
+const queuesOf = (jobs: readonly AddressedJob[]) => jobs.map(([queue]) => queue);
 
 export const JOB_SERVICE = {
   home: 'shard',
@@ -60,7 +59,7 @@ export const JOB_SERVICE = {
     'queue.add': command(200, {
       addsJobs: true,
       since: 4,
-      ...WRITES_QUEUE,
+      ...PRODUCES_JOBS,
       grows: true,
       argument: params(param('jobs', list(params(BODY, OPTIONS), batchLimit.value), 'the jobs to add')),
       result: ADD_RESULTS,
@@ -77,7 +76,7 @@ export const JOB_SERVICE = {
       handlesJobs: true,
       since: 6,
       nameRule: QUEUE_NAMING,
-      needs: ({ jobs }, name) => accessToQueues(name, jobs),
+      needs: ({ jobs }, name) => handoverAccess([name], queuesOf(jobs)),
       grows: true,
       argument: params(
         ...RECEIPT,
@@ -95,7 +94,8 @@ export const JOB_SERVICE = {
       handlesJobs: true,
       since: 4,
       nameRule: QUEUE_NAMING,
-      needs: ({ jobs }, name) => accessToQueues(name, jobs),
+      needs: ({ acks, jobs }, name) =>
+        acks.length > 0 ? handoverAccess([name], queuesOf(jobs)) : handoverAccess([], [name, ...queuesOf(jobs)]),
       grows: true,
       argument: params(param('acks', list(WORK_ACK, batchLimit.value), 'the finished jobs'), NEW_JOBS),
       result: COMMIT_RESULT,

@@ -7,7 +7,7 @@ import { createScratchBuffer, MsgpackWriter } from '../../../encoding/writer.js'
 import { LIMITS } from '../../../limits.js';
 import { identifier, opaqueBytes } from '../../primitives/bounds.js';
 import { type Decoded, param, params } from '../../primitives/params.js';
-import { NO_PERMISSION, writeAccess } from '../../primitives/permissions.js';
+import { type AccessRequirement, formatRequirement, NO_PERMISSION } from '../../primitives/permissions.js';
 import { LANE_SERVICE } from '../lanes.js';
 import { command, limit, type Operation } from '../service.js';
 import { JOB_SERVICE } from './jobs.js';
@@ -19,7 +19,7 @@ const QUEUE_OPERATIONS = { ...QUEUE_SERVICE.operations, ...JOB_SERVICE.operation
 
 /**
  * The commands that a batch can contain. Each must respond immediately, must not be audited, and must need no
- * permission except to write its own queue. Replicas of all releases must agree on this list, so once a release is
+ * permission except on its own queue. Replicas of all releases must agree on this list, so once a release is
  * out, only operations with a newer `since` can be added.
  */
 export const BATCHABLE_NAMES = [
@@ -128,14 +128,21 @@ export const QUEUE_BATCH_SERVICE = {
   operations: {
     'queue.batch': {
       ...BATCH_OPERATION,
-      // The queues precede the commands, so the permission check does not have to decode the whole argument.
-      needs(body: Buffer) {
-        reader.openArray(body, 0, 2);
-        return readQueues().map((queue) => writeAccess('queue', queue || DEFAULT_QUEUE));
-      },
+      needs: batchAccess,
     } as typeof BATCH_OPERATION,
   },
 } as const;
+
+/** Lists each access of the commands once. The leader rejects the commands that a batch must not contain. */
+function batchAccess(body: Buffer): AccessRequirement[] {
+  const batch = decodeBatch(body);
+  if (batch === undefined) throw new FieldError('expected the argument of a batch');
+  const needs = new Map<string, AccessRequirement>();
+  for (const [queue, operation, argument] of batch.commands)
+    for (const need of findBatchable(operation, argument)?.needs(argument, batch.queues[queue] ?? '') ?? [])
+      needs.set(formatRequirement(need), need);
+  return [...needs.values()];
+}
 
 const reader = new MsgpackReader('the batch');
 const scratch = createScratchBuffer();

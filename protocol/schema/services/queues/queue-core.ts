@@ -7,6 +7,7 @@ import { READ_ALL_ACCESS } from '../../primitives/permissions.js';
 import { formatCounted, formatMsFlag, formatMsgpack } from '../command-format.js';
 import { scopedListing } from '../scoped.js';
 import { type AuditRule, command, read } from '../service.js';
+import { onQueue, PRODUCES_JOBS, queueAccess } from './queue-access.js';
 import {
   BLOCKED_COUNT_NOTE,
   BODY,
@@ -97,7 +98,7 @@ export const CORE_OPERATIONS = {
   'queue.enqueue': command(16, {
     addsJobs: true,
     since: 1,
-    ...WRITES_QUEUE,
+    ...PRODUCES_JOBS,
     grows: true,
     argument: params(BODY),
     result: u53,
@@ -108,7 +109,7 @@ export const CORE_OPERATIONS = {
   'queue.enqueue_many': command(109, {
     addsJobs: true,
     since: 4,
-    ...WRITES_QUEUE,
+    ...PRODUCES_JOBS,
     grows: true,
     argument: params(param('bodies', list(body, batchLimit.value), 'the bodies of the messages')),
     result: list(u53, batchLimit.value),
@@ -119,7 +120,12 @@ export const CORE_OPERATIONS = {
   'queue.produce': command(20, {
     addsJobs: true,
     since: 2,
-    ...WRITES_QUEUE,
+    ...PRODUCES_JOBS,
+    // A recurring message is a schedule.
+    needs: {
+      ...PRODUCES_JOBS.needs,
+      fromArgument: ({ every_ms }, queue) => (every_ms > 0 ? queueAccess(queue, 'write') : undefined),
+    },
     grows: true,
     argument: params(NEW_MESSAGES, param('every_ms', every_ms, 'the interval at which the messages recur, or 0')),
     result: list(tuple(id, flag), batchLimit.value),
@@ -138,7 +144,7 @@ export const CORE_OPERATIONS = {
   'queue.line': command(108, {
     addsJobs: true,
     since: 3,
-    ...WRITES_QUEUE,
+    ...PRODUCES_JOBS,
     grows: true,
     argument: params(param('group', name, 'the message group'), NEW_MESSAGES),
     result: list(tuple(id, flag), batchLimit.value),
@@ -167,7 +173,8 @@ export const CORE_OPERATIONS = {
   }),
   'queue.find': read(98, {
     since: 3,
-    ...READS_QUEUE,
+    // A worker reads whether the queue retains results.
+    ...onQueue('read', 'consume', 'monitor'),
     argument: params(),
     result: QUEUE_STATUS,
     description: `Returns the statistics and settings of one queue. Result: ${BLOCKED_COUNT_NOTE}`,
@@ -204,7 +211,7 @@ export const CORE_OPERATIONS = {
   }),
   'queue.settings': read(184, {
     since: 4,
-    ...READS_QUEUE,
+    ...onQueue('read', 'produce', 'consume', 'monitor'),
     argument: params(),
     result: NAMED_SETTINGS,
     description:

@@ -4,9 +4,9 @@ import { flag, list, orNull, tuple, u32, u53 } from '../../../encoding/fields.js
 import { clamped } from '../../primitives/bounds.js';
 import { nil } from '../../primitives/nil.js';
 import { param, params } from '../../primitives/params.js';
-import { writeAccess } from '../../primitives/permissions.js';
 import { formatExactMs, formatMsFlag, formatMsgpack } from '../command-format.js';
 import { command, read } from '../service.js';
+import { CONSUMES_JOBS, handoverAccess } from './queue-access.js';
 import {
   BODY,
   batchLimit,
@@ -29,7 +29,7 @@ import {
   visibility_ms,
   wait_ms,
 } from './queue-fields.js';
-import { QUEUE_NAMING, queueOrDefault, queuePrefix, WRITES_QUEUE } from './queue-model.js';
+import { QUEUE_NAMING, queuePrefix } from './queue-model.js';
 
 /**
  * A delivery that its worker has not confirmed within this time is requeued, because a worker that blocks its event
@@ -80,7 +80,7 @@ export const DELIVERY_OPERATIONS = {
     since: 1,
     supersededBy: 'queue.take',
     isStillServed: true,
-    ...WRITES_QUEUE,
+    ...CONSUMES_JOBS,
     argument: params(WAIT),
     result: orNull(TAKEN_MESSAGE),
     description:
@@ -92,7 +92,7 @@ export const DELIVERY_OPERATIONS = {
     needsKeepalive: true,
     lasting: ['wait'],
     since: 2,
-    ...WRITES_QUEUE,
+    ...CONSUMES_JOBS,
     argument: params(WAIT),
     result: orNull(TAKEN_MESSAGE),
     description:
@@ -105,7 +105,7 @@ export const DELIVERY_OPERATIONS = {
     needsKeepalive: true,
     lasting: ['wait', 'hold'],
     since: 2,
-    ...WRITES_QUEUE,
+    ...CONSUMES_JOBS,
     argument: params(
       param('most', clamped('most', u32, batchLimit.value, 1), 'the maximum number of messages'),
       WAIT,
@@ -125,7 +125,7 @@ export const DELIVERY_OPERATIONS = {
     needsKeepalive: true,
     lasting: ['wait', 'hold'],
     since: 4,
-    ...WRITES_QUEUE,
+    ...CONSUMES_JOBS,
     argument: params(
       param('acks', list(WORK_ACK, batchLimit.value), 'the finished jobs'),
       param('most', maxCount, 'the maximum number of jobs to deliver, which can be 0'),
@@ -148,7 +148,7 @@ export const DELIVERY_OPERATIONS = {
     isHousekeeping: true,
     since: 4,
     unsequenced: true,
-    ...WRITES_QUEUE,
+    ...CONSUMES_JOBS,
     argument: params(RECEIPTS, VISIBILITY),
     result: nil,
     description:
@@ -161,7 +161,10 @@ export const DELIVERY_OPERATIONS = {
     releasesHold: true,
     since: 2,
     needs: ({ follow_ups }, name) =>
-      [name, ...follow_ups.map(([queue]) => queue)].map((queueName) => writeAccess('queue', queueOrDefault(queueName))),
+      handoverAccess(
+        [name],
+        follow_ups.map(([queue]) => queue),
+      ),
     grows: hasFollowUps,
     nameRule: QUEUE_NAMING,
     argument: params(RECEIPTS, param('follow_ups', list(FOLLOW_UP, batchLimit.value), 'the messages to add')),
@@ -177,7 +180,7 @@ export const DELIVERY_OPERATIONS = {
     handlesJobs: true,
     releasesHold: true,
     since: 3,
-    ...WRITES_QUEUE,
+    ...CONSUMES_JOBS,
     argument: WORK_ACK,
     result: tuple(u32, delivery),
     description:
@@ -189,7 +192,7 @@ export const DELIVERY_OPERATIONS = {
     returnsJob: true,
     releasesHold: true,
     since: 2,
-    ...WRITES_QUEUE,
+    ...CONSUMES_JOBS,
     argument: NACK_PARAMS,
     result: RETURN_RESULT,
     description:
@@ -202,7 +205,7 @@ export const DELIVERY_OPERATIONS = {
     returnsJob: true,
     releasesHold: true,
     since: 5,
-    ...WRITES_QUEUE,
+    ...CONSUMES_JOBS,
     argument: params(RECEIPTS),
     result: nil,
     description:
@@ -215,7 +218,7 @@ export const DELIVERY_OPERATIONS = {
     returnsJob: true,
     releasesHold: true,
     since: 3,
-    ...WRITES_QUEUE,
+    ...CONSUMES_JOBS,
     argument: FAIL_PARAMS,
     result: RETURN_RESULT,
     description:
@@ -226,7 +229,7 @@ export const DELIVERY_OPERATIONS = {
   'queue.extend': command(24, {
     handlesJobs: true,
     since: 2,
-    ...WRITES_QUEUE,
+    ...CONSUMES_JOBS,
     argument: EXTEND_PARAMS,
     result: u53,
     description:
@@ -239,7 +242,7 @@ export const DELIVERY_OPERATIONS = {
     returnsJob: true,
     releasesHold: true,
     since: 2,
-    ...WRITES_QUEUE,
+    ...CONSUMES_JOBS,
     argument: REJECT_PARAMS,
     result: legacyState,
     description: 'Moves a delivered message to the dead-letter queue without a retry. Result: the new state, `dead`.',
@@ -249,7 +252,7 @@ export const DELIVERY_OPERATIONS = {
   'queue.deliverable': read(69, {
     since: 7,
     // The read replaces a `queue.work`, so it fails for the same users.
-    ...WRITES_QUEUE,
+    ...CONSUMES_JOBS,
     argument: params(),
     result: flag,
     description:
@@ -258,8 +261,8 @@ export const DELIVERY_OPERATIONS = {
   }),
   'queue.missing': read(141, {
     since: 4,
-    // This read needs write permission, so that a worker that has lost it learns that its messages are lost too.
-    ...WRITES_QUEUE,
+    // This read needs a worker's permission, so that a worker that has lost it learns that its messages are lost too.
+    ...CONSUMES_JOBS,
     argument: params(param('ids', list(id, batchLimit.value), 'the messages to check')),
     result: list(id, batchLimit.value),
     description:

@@ -6,6 +6,7 @@ import { fromPairs, namedFields, namedParams } from '../../primitives/named-valu
 import { param, params } from '../../primitives/params.js';
 import { formatMsgpack } from '../command-format.js';
 import { command, read } from '../service.js';
+import { CONSUMES_JOBS } from './queue-access.js';
 import {
   anyEvent,
   batchLimit,
@@ -46,7 +47,7 @@ export const EVENT_OPERATIONS = {
   'queue.progress': command(101, {
     handlesJobs: true,
     since: 3,
-    ...WRITES_QUEUE,
+    ...CONSUMES_JOBS,
     argument: params(...RECEIPT, param('value', progress, 'the progress, or nil')),
     result: flag,
     description: "Reports a worker's progress on a job. Result: whether the queue retains the value.",

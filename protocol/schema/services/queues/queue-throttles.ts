@@ -9,6 +9,7 @@ import { nil } from '../../primitives/nil.js';
 import { param, params } from '../../primitives/params.js';
 import { formatExactMs } from '../command-format.js';
 import { command, limit, read, scaledLimit } from '../service.js';
+import { CONSUMES_JOBS } from './queue-access.js';
 import { RECEIPT, RETURN_RESULT } from './queue-fields.js';
 import { queuePrefix, READS_QUEUE, WRITES_QUEUE } from './queue-model.js';
 import { RATE_PERIOD_MS } from './queue-settings.js';
@@ -55,7 +56,7 @@ export const QUEUE_THROTTLE_SERVICE = {
       handlesJobs: true,
       returnsJob: true,
       since: 4,
-      ...WRITES_QUEUE,
+      ...CONSUMES_JOBS,
       argument: params(
         ...RECEIPT,
         PAUSE,

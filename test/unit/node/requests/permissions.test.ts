@@ -218,7 +218,7 @@ describe('permissions', () => {
 
   it('requires the permissions of every queue and key that a BullMQ command or a spawn names', () => {
     const [body, about] = [encode(1), { about: '{t}a' }];
-    const foreignFields: BullMQJobFields[] = [{ queue: '{t}b' }, childOf('{t}b', '1'), { dedup: 'id', ttl_ms: 1 }];
+    const foreignFields: BullMQJobFields[] = [{ queue: '{t}b' }, childOf('{t}b', '1')];
     const requests = [
       ...foreignFields.flatMap((fields) => [
         commandRequest('bullmq.add', [0, [bullMQJob('', fields)], []], about),

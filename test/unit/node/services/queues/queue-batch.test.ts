@@ -9,7 +9,7 @@ import {
   type OperationName,
   type ResultOf,
 } from '../../../../../protocol/schema/operations.js';
-import { writeAccess } from '../../../../../protocol/schema/primitives/permissions.js';
+import { formatRequirement } from '../../../../../protocol/schema/primitives/permissions.js';
 import {
   BATCHABLE_NAMES,
   type BatchedCommand,
@@ -146,10 +146,14 @@ describe('queue.batch', () => {
     expect(batches.map((commands) => BATCH.grows(encodeBatch(commands)))).to.deep.equal([false, true]);
   });
 
-  it('needs write permission for each of its queues', () => {
-    expect(BATCH.needs(encodeBatch([enqueue(1), enqueue(2, ''), enqueue(3)]), '')).to.deep.equal([
-      writeAccess('queue', 'jobs'),
-      writeAccess('queue', 'default'),
+  it('needs the permission of each of its commands once', () => {
+    const recurring = part('queue.produce', [[], 1000]);
+    const commands = [enqueue(1), enqueue(2, ''), enqueue(3), part('queue.finish', [1, 1, null]), recurring];
+    expect(BATCH.needs(encodeBatch(commands), '').map(formatRequirement)).to.deep.equal([
+      'produce queue=jobs',
+      'produce queue=default',
+      'consume queue=jobs',
+      'write queue=jobs',
     ]);
   });
 
@@ -158,7 +162,7 @@ describe('queue.batch', () => {
     for (const name of BATCHABLE_NAMES) {
       const { number: operation, needs, lasting } = OPERATIONS[name];
       const body = encode([[], []]);
-      expect(needs(body, 'jobs'), name).to.deep.equal([writeAccess('queue', 'jobs')]);
+      expect(needs(body, 'jobs').map(formatRequirement).join(), name).to.match(/^(produce|consume) queue=jobs$/);
       expect(lasting, name).to.equal(undefined);
       expect(auditActionOfCommand({ ...envelope, name: 'jobs', operation, body }), name).to.equal(undefined);
     }

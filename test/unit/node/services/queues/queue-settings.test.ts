@@ -14,7 +14,6 @@ import { RemoteQueueAdmin } from '../../../../../protocol/client/queues/queue-ad
 import { decode, encode } from '../../../../../protocol/encoding/codec.js';
 import { ConcordError, type ErrorCode } from '../../../../../protocol/errors.js';
 import { OPERATIONS, type OperationName } from '../../../../../protocol/schema/operations.js';
-import { readAccess, writeAccess } from '../../../../../protocol/schema/primitives/permissions.js';
 import { SETTING_ENTRIES } from '../../../../../protocol/schema/services/queues/queue-settings.js';
 import { type Responder, stubConnection } from '../../../../support/protocol/stub-connection.js';
 import {
@@ -131,12 +130,6 @@ describe('queue.configure', () => {
     run(WORKER_A, 'queue.consume', [2, 1000, 0, false]);
     const applied = run(PRODUCER, 'queue.configure', [Object.entries({ paused: false, concurrency: 1 })] as never);
     expect(servedWaiters(applied)).to.deep.equal([[WORKER_A, [[1, 'a', 1, 0]]]]);
-  });
-
-  it('requires the write permission, whereas queue.settings requires the read permission', () => {
-    const needOf = (name: OperationName) => OPERATIONS[name].needs(encode([]), 'jobs');
-    expect(needOf('queue.configure')).to.deep.equal([writeAccess('queue', 'jobs')]);
-    expect(needOf('queue.settings')).to.deep.equal([readAccess('queue', 'jobs')]);
   });
 });
 
