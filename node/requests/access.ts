@@ -86,8 +86,12 @@ export function checkPermissions(
   const missing = findMissingPermission(rights, needs, ownsSession);
   if (missing === undefined) return null;
   const details = { user, operation: description, needs: formatRequirement(missing) };
-  const kind = details.needs === 'read all' ? listedKindOf(description) : undefined;
-  const alternative = kind === undefined ? '' : `; \`read ${kind}=PATTERN\` suffices to list the matching names`;
+  const kind = ['read all', 'monitor'].includes(details.needs) ? listedKindOf(description) : undefined;
+  const forCounts =
+    'or' in missing && missing.or?.some((other) => formatRequirement(other) === 'monitor')
+      ? '; `monitor` also suffices'
+      : '';
+  const alternative = kind === undefined ? forCounts : `; \`read ${kind}=PATTERN\` suffices to list the matching names`;
   const message = `${description}: user ${user} lacks the permission \`${details.needs}\`${alternative}`;
   return new ConcordError('FORBIDDEN', message, { details });
 }

@@ -63,14 +63,15 @@ export interface AdminHost extends ReplicaSource {
   ): void;
   /** Skips the log entry at which the replicas of a Raft group have stopped. @throws ConcordError INVALID */
   skip(replica: Replica, index: number, force: boolean, done: (entry: SkippedEntry) => void): void;
-  status(): unknown;
+  /** Returns the node's status, as far as `user` may see it. */
+  status(user: string | undefined): unknown;
   /** Starts or prolongs the recording of a replica's messages, and returns the records from the number `from` on. */
   readMessages(replica: Replica, from: number): RaftMessageReport;
   reportQuorum(groups: readonly string[]): QuorumReport;
   /** Returns one page of the sessions whose IDs are greater than `after`. Only for the leader of group `c`. */
   listSessions(after: number): unknown;
   /** Returns all matching metrics, or the page at `from`. @throws ConcordError INVALID if they exceed one response */
-  metrics(pattern: string, from: number | null): unknown;
+  metrics(pattern: string, from: number | null, user: string | undefined): unknown;
   /** Describes the placement of all shards, or explains that of the named queue. @throws ConcordError NOT_FOUNDED */
   describePlacement(name: string): unknown;
   /** Handles an admin request for this node's cache. @throws FieldError */
@@ -157,7 +158,7 @@ export class AdminHandler {
   ): void {
     const host = this.#host;
     const argument = asRecord(rawArgument);
-    if (command === 'status') respond(null, host.status());
+    if (command === 'status') respond(null, host.status(client.user));
     else if (command === 'quorum')
       respond(null, encodeQuorumReport(host.reportQuorum(groupsField.check(argument['groups']))));
     else if (command === 'sessions') {
@@ -165,7 +166,7 @@ export class AdminHandler {
       respond(null, host.listSessions(u53.check(argument['after'] ?? 0)));
     } else if (command === 'metrics') {
       const pattern = nameField.check(argument['pattern'] ?? '');
-      respond(null, host.metrics(pattern, orNull(u53).check(argument['from'] ?? null)));
+      respond(null, host.metrics(pattern, orNull(u53).check(argument['from'] ?? null), client.user));
     } else if (command === 'ring') respond(null, host.describePlacement(nameField.check(argument['name'] ?? '')));
     else if (command === 'log') this.#readLog(argument, respond);
     else if (command === 'messages') {

@@ -14,7 +14,7 @@ import type { Groups } from '../replication/groups/groups.js';
 import type { Replica } from '../replication/replicas/replica.js';
 import { accessStateOf, checkLogin, checkPermissions } from './access.js';
 import type { AdminHandler } from './admin.js';
-import { isMonitoring } from './admin-permissions.js';
+import { isMonitoring, isRestricted } from './admin-permissions.js';
 import type { AuditLog } from './audit.js';
 import type { CommandHandler } from './commands.js';
 import { withFileContents } from './file-contents.js';
@@ -36,7 +36,7 @@ export interface RequestHandlers {
   readonly admin: AdminHandler;
   readonly audit: AuditLog;
   readonly sessionAddresses: SessionAddresses;
-  readonly status: { subscribe(connection: Connection, interval_ms: number): void };
+  readonly status: { subscribe(connection: Connection, interval_ms: number, isRestricted: boolean): void };
   readonly cache: NodeCache;
   readonly renewalGate: RenewalGate;
   readonly files: NodeFiles;
@@ -217,7 +217,7 @@ function dispatch(handlers: RequestHandlers, client: ClientConnection, message: 
       admin.handle(handlers.audit.watchRequest(client, message), message);
       break;
     case 'subscribe':
-      status.subscribe(client.connection, message.interval_ms);
+      status.subscribe(client.connection, message.interval_ms, isRestricted(groups.users, client.user));
       client.respond({ kind: 'answer', correlation: message.correlation, value: null });
       break;
     default:

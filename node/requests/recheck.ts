@@ -12,6 +12,7 @@ import type { ClientConnection } from '../network/clients.js';
 import type { NodeNetwork } from '../network/network.js';
 import type { Groups } from '../replication/groups/groups.js';
 import { type AccessState, accessStateOf, checkLogin, checkPermissions } from './access.js';
+import { isRestricted } from './admin-permissions.js';
 import { requiredAccessOf } from './required-permissions.js';
 import type { SubscriptionTable } from './subscriptions.js';
 
@@ -27,7 +28,10 @@ const SUBSCRIPTION_ACCESS = requiredAccessOf({ kind: 'subscribe', correlation: 0
 
 export interface RecheckHost {
   readonly env: { readonly scheduler: Scheduler };
-  readonly status: { revoke(connection: Connection, reason: string): void };
+  readonly status: {
+    revoke(connection: Connection, reason: string): void;
+    setRestricted(connection: Connection, isRestricted: boolean): void;
+  };
   readonly subscriptions: Pick<SubscriptionTable, 'revoke'>;
   readonly groups: Groups;
   readonly network: NodeNetwork;
@@ -46,7 +50,8 @@ function recheckConnection(host: RecheckHost, state: AccessState, client: Client
   const { connection } = client;
   const loginError = checkLogin(state, login);
   const subscriptionError = loginError ?? checkPermissions(state, login.user, SUBSCRIPTION_ACCESS);
-  if (subscriptionError !== null) host.status.revoke(connection, subscriptionError.message);
+  if (subscriptionError === null) host.status.setRestricted(connection, isRestricted(state.users, login.user));
+  else host.status.revoke(connection, subscriptionError.message);
   host.subscriptions.revoke(client, (access) => loginError ?? checkPermissions(state, login.user, access));
   if (loginError !== null)
     host.env.scheduler.after(REVOKED_CLOSE_DELAY_MS, () =>

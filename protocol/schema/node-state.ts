@@ -673,6 +673,11 @@ export interface NodeState {
   readonly pid: number;
   /** The Concord version that the node runs. */
   readonly version: string;
+  /**
+   * Present if the user has the permission `monitor` but not `read all`. The state then has no commands and no names of
+   * keys, files, locks or workers: the fields that list them are absent or empty.
+   */
+  readonly restricted?: true;
   /** The node's uptime, in milliseconds. */
   readonly started_ms: number;
   /** True until the node has caught up after its start. Absent afterwards, and in releases up to 0.4.0. */

@@ -31,11 +31,28 @@ describe('the TUI on a secured cluster', function () {
       await open(`team${size.columns}`, 'write queue=team:*', size);
       await terminal.until('the queue', (screen) => /team:mail +1 /.test(screen.text()));
       await terminal.until('three nodes', (screen) => screen.text().match(/n\d . connected/g)?.length === 3);
-      expect(terminal.text()).to.match(/CONNECTED: health needs (the permission )?`read all`/);
+      expect(terminal.text()).to.match(/CONNECTED: health needs (the permission )?`monitor`/);
       expect(terminal.text()).to.include('After a grant, restart the TUI');
       expect(terminal.rawOutput)
         .not.to.match(OUTAGE_WORDS)
         .and.not.to.match(/payroll|IN\/S|enqueue/);
+    });
+
+  for (const size of [
+    { columns: 120, rows: 40 },
+    { columns: 80, rows: 24 },
+  ])
+    it(`shows \`monitor\` the health and all queues, but no key, at ${size.columns} columns`, async () => {
+      await secured.operator.cache().set('salary', 1, { evictable: true });
+      await open(`agent${size.columns}`, 'monitor', size);
+      await terminal.waitForText('any one node can fail');
+      await terminal.waitForText('payroll');
+      expect(terminal.text()).not.to.include('evicted');
+      terminal.sendKeys('panel cache\r');
+      await terminal.waitForText('This panel needs the permission `read all`');
+      terminal.sendKeys('panel raft\r');
+      await terminal.waitForText('the entries need the permission `read all`');
+      expect(terminal.rawOutput).not.to.match(/salary|FORBIDDEN/);
     });
 
   it('suggests no write, because the cluster is not local', async () => {
@@ -83,7 +100,7 @@ describe('the TUI on a secured cluster', function () {
     terminal = new PseudoTerminal(CLI_PROGRAM, ['dashboard', '--connect', secured.cluster.addresses.join()], { env });
     await terminal.waitForText('FORBIDDEN');
     expect(await terminal.exited).not.to.equal(0);
-    expect(terminal.text()).to.include('`read all`');
+    expect(terminal.text()).to.include('`monitor`');
     expect(terminal.rawOutput).not.to.match(/empty|│M /);
   });
 

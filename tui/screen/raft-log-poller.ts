@@ -6,7 +6,7 @@ import type { ScreenStore } from './command-runner.js';
 import type { ScreenContext } from './screen-context.js';
 import { findNewestLeader, selectNodeLogs } from './state/raft-logs.js';
 import type { ScreenState } from './state/screen-state.js';
-import { focusedGroup, isLive } from './state/selectors.js';
+import { focusedGroup, isLive, isStatusRestricted } from './state/selectors.js';
 import type { ScreenClock } from './state/store.js';
 
 const POLLED_ENTRY_COUNT = 40;
@@ -78,6 +78,7 @@ export function entriesOf({ ok, result, group }: Reply): ScreenState['log'] {
 /** Reads the leader's log, or else the longest, and each log that has entries which conflict with the leader's. */
 function readCommands(displayed: ScreenState): string[] {
   const live = displayed.past?.liveState ?? displayed;
+  if (isStatusRestricted(live)) return [];
   const logs = selectNodeLogs(displayed)
     .filter(({ node: { id } }) => live.nodes[id] !== undefined && isLive(live, live.nodes[id]))
     .sort((a, b) => b.replica.last - a.replica.last);

@@ -45,6 +45,8 @@ export interface MetricSeries {
   readonly buckets?: () => MetricRow[];
   /** True if the labels contain user-chosen names, which must not be exposed without authentication. */
   readonly isPrivate?: boolean;
+  /** True if the labels contain names of locks or clients, which the permission `monitor` does not reveal. */
+  readonly isNamed?: boolean;
   /** True if the series has a row per queue. An unpaginated response omits such series if they do not fit. */
   readonly isPerQueue?: boolean;
 }
@@ -117,7 +119,7 @@ export class MetricsRegistry {
       read()
         .slice(0, NAMES_PER_METRIC_MAX)
         .map(([value, labelValue]) => metricRow(name, '', { [label]: labelValue }, value));
-    this.#register({ name, labels: {}, rows, isPrivate: true });
+    this.#register({ name, labels: {}, rows, isPrivate: true, isNamed: true });
   }
 
   /** Registers a gauge whose set of rows can change. `read` must return few enough rows for one response. */
@@ -153,9 +155,9 @@ export class MetricsRegistry {
    * Returns the rows that match `pattern`, in schema order, with histogram buckets only if it contains "bucket".
    * @throws ConcordError INVALID if the rows do not fit in one response
    */
-  rows(pattern = ''): MetricRow[] {
+  rows(pattern = '', omitsNames = false): MetricRow[] {
     const matches = createNameMatcher(pattern);
-    const parts = sortBySchema(this.#series).map((series) => ({
+    const parts = this.#select(omitsNames).map((series) => ({
       series,
       rows: matchingRows(series, matches, pattern.includes('bucket')),
     }));
@@ -171,9 +173,9 @@ export class MetricsRegistry {
   }
 
   /** Returns one page of the rows that match `pattern`. `from` is 0, or the previous page's `next`. */
-  page(pattern: string, from: number): MetricPage {
+  page(pattern: string, from: number, omitsNames = false): MetricPage {
     const matches = createNameMatcher(pattern);
-    const series = sortBySchema(this.#series);
+    const series = this.#select(omitsNames);
     const rows: MetricRow[] = [];
     let weight = 0;
     for (let index = from; index < series.length; index++) {
@@ -184,6 +186,10 @@ export class MetricsRegistry {
       rows.push(...seriesRows);
     }
     return { rows, next: null };
+  }
+
+  #select(omitsNames: boolean): MetricSeries[] {
+    return sortBySchema(omitsNames ? this.#series.filter(({ isNamed }) => !isNamed) : this.#series);
   }
 
   #register(series: MetricSeries): void {

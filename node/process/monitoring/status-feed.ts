@@ -2,6 +2,7 @@
 
 import type { GroupState, NodeState, NodeStateDelta } from '../../../protocol/schema/node-state.js';
 import type { WireMessage } from '../../../protocol/wire/messages.js';
+import { restrictStatus } from './restricted-status.js';
 
 export const PUSH_INTERVAL_MS_MIN = 100;
 
@@ -11,6 +12,8 @@ export interface StatusConnection {
 
 interface Subscriber {
   readonly interval_ms: number;
+  /** True if the subscriber may see only what the permission `monitor` allows. */
+  readonly isRestricted: boolean;
   sequence: number;
   sentAt: number;
   /** True if the node's state may have changed since it was last compared for this subscriber. */
@@ -47,11 +50,12 @@ export class StatusFeed {
   }
 
   /** Starts or changes a subscription, or ends it if `interval_ms` is 0. The first push contains the full state. */
-  subscribe(sink: StatusConnection, interval_ms: number): void {
+  subscribe(sink: StatusConnection, interval_ms: number, isRestricted = false): void {
     if (interval_ms === 0) this.#subscribers.delete(sink);
     else
       this.#subscribers.set(sink, {
         interval_ms: Math.max(PUSH_INTERVAL_MS_MIN, interval_ms),
+        isRestricted,
         sequence: 0,
         sentAt: Number.NEGATIVE_INFINITY,
         isStale: true,
@@ -61,6 +65,13 @@ export class StatusFeed {
 
   unsubscribe(sink: StatusConnection): void {
     this.#subscribers.delete(sink);
+  }
+
+  /** Applies a change of permissions. A subscription that can now see more or less starts again with the full state. */
+  setRestricted(sink: StatusConnection, isRestricted: boolean): void {
+    const subscriber = this.#subscribers.get(sink);
+    if (subscriber !== undefined && subscriber.isRestricted !== isRestricted)
+      this.subscribe(sink, subscriber.interval_ms, isRestricted);
   }
 
   /** Ends a subscription that is no longer permitted. The final push contains only the reason. */
@@ -78,13 +89,16 @@ export class StatusFeed {
   onIterationEnd(now: number): void {
     if (this.#hasChanged) for (const subscriber of this.#subscribers.values()) subscriber.isStale = true;
     this.#hasChanged = false;
-    let fields: readonly StateField[] | null = null;
+    let state: NodeState | undefined;
+    const views: { full?: readonly StateField[]; restricted?: readonly StateField[] } = {};
     for (const [sink, subscriber] of this.#subscribers) {
       if (!subscriber.isStale || now < nextPushAt(subscriber)) continue;
       subscriber.isStale = false;
       try {
-        fields ??= splitIntoFields(this.#getState());
-        const delta = computeDelta(fields, subscriber.sentJsonByKey);
+        state ??= this.#getState();
+        const view = subscriber.isRestricted ? 'restricted' : 'full';
+        views[view] ??= splitIntoFields(subscriber.isRestricted ? restrictStatus(state) : state);
+        const delta = computeDelta(views[view], subscriber.sentJsonByKey);
         if (Object.keys(delta).length === 0) continue;
         const sequence = subscriber.sequence + 1;
         sink.send({ kind: 'status', sequence, whole: sequence === 1, state: delta });

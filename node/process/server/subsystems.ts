@@ -29,6 +29,7 @@ import { createStateCopier } from '../../replication/integrity/state-copy.js';
 import type { Replica } from '../../replication/replicas/replica.js';
 import { accessStateOf, checkPermissions, logIn } from '../../requests/access.js';
 import { AdminHandler } from '../../requests/admin.js';
+import { isRestricted } from '../../requests/admin-permissions.js';
 import { AuditLog } from '../../requests/audit.js';
 import { BackupHandler } from '../../requests/backup.js';
 import { handleCertificateRequest } from '../../requests/certificate.js';
@@ -61,6 +62,7 @@ import { buildNodeState, listSessions } from '../monitoring/node-status.js';
 import type { PendingSyncs } from '../monitoring/pending-syncs.js';
 import { QuorumProbe } from '../monitoring/quorum-probe.js';
 import { buildQuorumReport } from '../monitoring/quorum-report.js';
+import { restrictStatus } from '../monitoring/restricted-status.js';
 import { ReturningClients } from '../monitoring/returning-clients.js';
 import { buildRingReport } from '../monitoring/ring-report.js';
 import { StatusFeed } from '../monitoring/status-feed.js';
@@ -395,17 +397,22 @@ export class Subsystems {
       checkpointIndex: (group) => stateStorage.checkpoints.indexOf(group),
       compareReplicas: (target, deadline, done) => integrity.comparer.requestComparison(target, deadline, done),
       skip: (target, index, force, done) => integrity.skip(target, index, force, done),
-      status: () => buildNodeState(this),
+      status: (user) =>
+        isRestricted(groups.users, user) ? restrictStatus(buildNodeState(this)) : buildNodeState(this),
       readMessages: ({ raft }, from) => this.messageRecorder.read(raft, from, now()),
       reportQuorum: (names) => buildQuorumReport(this, names),
       listSessions: (after) => listSessions(groups, options.id, after, this.sessionAddresses),
-      metrics: (pattern, from) => (from === null ? this.metrics.rows(pattern) : this.metrics.page(pattern, from)),
+      metrics: (pattern, from, user) => {
+        const omitsNames = isRestricted(groups.users, user);
+        return from === null ? this.metrics.rows(pattern, omitsNames) : this.metrics.page(pattern, from, omitsNames);
+      },
       describePlacement: (name) => buildRingReport(groups.clusterMap, name),
       handleCache: (command, argument, deadline_ms, done) =>
         this.cache.runAdminRequest(command, argument, deadline_ms, (value) => {
           if (command === 'cache') {
             const { longest: _, ...loads } = reportLoads(groups, 0);
-            done({ ...(value as object), evictable: this.evictor.state, loads });
+            const { latest: _key, ...evictable } = this.evictor.state;
+            done({ ...(value as object), evictable, loads });
           } else if (command === 'lines' && argument['loads'] === true && !('key' in argument || 'keys' in argument))
             done({ lines: value, loads: reportLoads(groups, LISTED_LOADS_MAX) });
           else done(value);

@@ -220,7 +220,7 @@ export type NodeEvent =
       readonly address: string;
       /** Why the node is unavailable to this client. */
       readonly reason: string;
-      /** True if the node is connected and serves requests, but this user lacks the permission `read all`. */
+      /** True if the node is connected and serves requests, but this user lacks the permission `monitor`. */
       readonly forbidden?: true;
       /** True if the node responds but refuses the login, for example because the user was removed. */
       readonly refused?: true;

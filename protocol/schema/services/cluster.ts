@@ -5,7 +5,7 @@ import { LIMITS } from '../../limits.js';
 import { clamped, identifier, quantity, ranged } from '../primitives/bounds.js';
 import { limitedGauge } from '../primitives/metric.js';
 import { param, params } from '../primitives/params.js';
-import { OPERATE_ACCESS, READ_ALL_ACCESS } from '../primitives/permissions.js';
+import { MONITOR_ACCESS, OPERATE_ACCESS } from '../primitives/permissions.js';
 import { REPLICAS_MAX, ZONE_LENGTH_MAX } from '../primitives/replication.js';
 import { command, read } from './service.js';
 
@@ -109,7 +109,7 @@ export const CLUSTER_SERVICE = {
     }),
     'member.list': read(66, {
       since: 1,
-      needs: READ_ALL_ACCESS,
+      needs: MONITOR_ACCESS,
       argument: params(),
       result: MEMBER_ROWS,
       description:
@@ -118,7 +118,7 @@ export const CLUSTER_SERVICE = {
     }),
     'member.page': read(68, {
       since: 4,
-      needs: READ_ALL_ACCESS,
+      needs: MONITOR_ACCESS,
       argument: params(
         param('after', id, 'the node ID after which to start'),
         param('most', clamped('most', u32, LIMITS.member_names_max), 'the page size'),
@@ -176,7 +176,7 @@ export const CLUSTER_SERVICE = {
     }),
     'shard.map': read(67, {
       since: 1,
-      needs: READ_ALL_ACCESS,
+      needs: MONITOR_ACCESS,
       argument: params(),
       result: list(SHARD_ROW, LIMITS.shards_max),
       description:

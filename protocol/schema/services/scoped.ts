@@ -1,5 +1,5 @@
 /**
- * Scoped listings. A listing needs the permission `read all`. For any other user, the node substitutes its scoped
+ * Scoped listings. A listing needs `read all`, or `monitor` for queues. For any other user, the node substitutes its scoped
  * variant, which carries the user's permission patterns. The patterns are part of the argument so that every replica
  * computes the same response to a fenced listing, whatever it knows about users.
  */

@@ -79,7 +79,7 @@ describe('user authentication and permissions', () => {
     const reasons = new Set<string>();
     client.observe((event) => event.kind === 'down' && reasons.add(event.reason));
     await until('a node has reported the reason', () => reasons.size > 0);
-    expect([...reasons]).to.deep.equal(['subscribe: user blind lacks the permission `read all`']);
+    expect([...reasons]).to.deep.equal(['subscribe: user blind lacks the permission `monitor`']);
   });
 
   it('rejects a fencing token for a lock that the user may not use', async () => {

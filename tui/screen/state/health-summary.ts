@@ -94,9 +94,9 @@ function forbiddenSummary(nodes: readonly NodeView[]): HealthSummary {
   const down = nodes.filter(({ link }) => link === 'down');
   const except = down.length === 0 ? '' : `, but not to ${formatNodeIds(down)}`;
   const texts = [
-    `${except}: health needs the permission \`read all\` and a restart of the TUI`,
-    `${except}: health needs \`read all\` and a restart of the TUI`,
-    `${except}: health needs \`read all\``,
+    `${except}: health needs the permission \`monitor\` and a restart of the TUI`,
+    `${except}: health needs \`monitor\` and a restart of the TUI`,
+    `${except}: health needs \`monitor\``,
     except,
   ] as const;
   return { level: down.length === 0 ? 'unknown' : 'warn', label: 'CONNECTED', texts, remedyCommand: '' };

@@ -92,7 +92,7 @@ function updateNode(node: NodeView, observation: NodeEvent, at: number): NodeVie
   }
 }
 
-/** A node that is down cannot report that the user has lost or gained `read all`, so it follows the connected nodes. */
+/** A node that is down cannot report that the user has lost or gained `monitor`, so it follows the connected nodes. */
 function syncPermission(nodes: NodeViews, at: number): NodeViews {
   const connected = Object.values(nodes).filter(({ link }) => link === 'up');
   const isForbidden = connected.some((node) => node.isForbidden);

@@ -40,6 +40,11 @@ export function isStatusForbidden({ nodes }: ScreenState): boolean {
   return Object.values(nodes).some(({ isForbidden }) => isForbidden);
 }
 
+/** True if the user has `monitor` but not `read all`, so that the nodes report no keys, locks, files or commands. */
+export function isStatusRestricted({ nodes }: ScreenState): boolean {
+  return Object.values(nodes).some(({ link, told }) => link === 'up' && told.restricted === true);
+}
+
 /** True if no node is connected, and at least one refuses the user's login. */
 export function isLoginRefused({ nodes }: ScreenState): boolean {
   const all = Object.values(nodes);

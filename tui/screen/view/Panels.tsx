@@ -4,11 +4,11 @@ import { wrapText } from '../../terminal/cells.js';
 import { BROWSER_KEY } from '../state/browser-keys.js';
 import { formatKey, PANEL_COLLECTIONS, PANEL_KEYS } from '../state/key-bindings.js';
 import type { PanelName, ScreenState } from '../state/screen-state.js';
-import { canSuggestWrites, isStatusForbidden, scrolledState } from '../state/selectors.js';
+import { canSuggestWrites, isStatusForbidden, isStatusRestricted, scrolledState } from '../state/selectors.js';
 import { BOX_FRAME_WIDTH, drawBox } from './box.js';
 import { Lines } from './Lines.js';
 import { type PanelBand, type ScreenLayout, widthAt } from './layout.js';
-import { FORBIDDEN_PANEL_TEXT, type LivePanel, moreText, REPORTED_ENTRIES_MAX } from './live-panel.js';
+import { forbiddenPanelText, type LivePanel, moreText, REPORTED_ENTRIES_MAX } from './live-panel.js';
 import { hasWrappedEntries, PANELS } from './panel-registry.js';
 import { dim, rowWidth, type ScreenRow, span } from './row.js';
 import type { Theme } from './theme.js';
@@ -61,8 +61,9 @@ function panelRows(
   }
   const offset = isOpen ? state.scroll : 0;
   const rows = panel.renderTable(state, { width: width - BOX_FRAME_WIDTH, offset, rows: height - 2 }, theme);
-  if (isStatusForbidden(state) && panel.name !== 'queues' && panel.name !== 'events' && panel.count(state) === 0)
-    rows.splice(0, rows.length, ...forbiddenRows(panel.name, width - BOX_FRAME_WIDTH, height - 2));
+  const note = panel.count(state) === 0 ? explainMissingPermission(state, panel.name) : '';
+  if (note !== '')
+    rows.splice(0, rows.length, ...wrapText(note, width - BOX_FRAME_WIDTH, height - 2).map((line) => [dim(line)]));
   else if (panel.example !== undefined && panel.count(state) === 0 && rows.length < height - 2)
     rows.push(emptyPanelRow(state, panel.example));
   while (rows.length < height - 2) rows.push([]);
@@ -71,7 +72,7 @@ function panelRows(
   const shown = hasWrappedEntries(panel.name)
     ? rows.filter(([time]) => time?.text.trim()).length
     : Math.min(height - 3, panel.count(state) - offset);
-  const footer = hiddenText(state, panel, shown);
+  const footer = note === '' ? hiddenText(state, panel, shown) : '';
   return drawBox(rows, width, theme, {
     title: offset > 0 ? [title, span('  paused, PgUp resumes', { tone: 'warn' })] : [title],
     topRightText: cornerText(panel, width, isOpen),
@@ -104,9 +105,13 @@ function hiddenText(state: ScreenState, panel: LivePanel, shown: number): string
   return parts.join('   ');
 }
 
-function forbiddenRows(name: PanelName, width: number, height: number): ScreenRow[] {
+/** Returns '' if the user may see the panel, or if the panel itself handles a missing permission. */
+function explainMissingPermission(state: ScreenState, name: PanelName): string {
+  if (name === 'queues' || name === 'events' || name === 'messages') return '';
+  if (name === 'raft') return isStatusForbidden(state) ? forbiddenPanelText('monitor') : '';
+  if (!isStatusForbidden(state) && !isStatusRestricted(state)) return '';
   const alternative = name in PANEL_COLLECTIONS ? ` ${formatKey(BROWSER_KEY)} lists what you can read.` : '';
-  return wrapText(FORBIDDEN_PANEL_TEXT + alternative, width, height).map((line) => [dim(line)]);
+  return forbiddenPanelText('read all') + alternative;
 }
 
 function emptyPanelRow(state: ScreenState, example: string): ScreenRow {

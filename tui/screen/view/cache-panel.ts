@@ -5,7 +5,7 @@ import { describeEvictableUsage } from '../../format/evictable-usage.js';
 import { type CacheKeyView, NO_LEASE_TEXT, selectKeysWithLoads } from '../state/cache-keys.js';
 import { isGroupAvailable, isShardAvailable, selectGroups } from '../state/group-summaries.js';
 import type { NodeView, ScreenState } from '../state/screen-state.js';
-import { isLive, sortedNodes } from '../state/selectors.js';
+import { isLive, isStatusRestricted, sortedNodes } from '../state/selectors.js';
 import { cacheStateStyle, styleCacheStates } from './cache-states.js';
 import { fittedColumn, type LivePanel, listPanel, type PanelColumn } from './live-panel.js';
 import { maskSessionIds } from './masked-names.js';
@@ -44,6 +44,8 @@ export const CACHE_PANEL: LivePanel = {
 };
 
 function budgetText(state: ScreenState, width = Number.POSITIVE_INFINITY): string {
+  // The budget alone would open a panel that can never list a key.
+  if (isStatusRestricted(state)) return '';
   const isCurrent = selectGroups(state).every(({ id }) => isGroupAvailable(state, id));
   const usages = sortedNodes(state)
     .filter((node) => !isCurrent || isLive(state, node))

@@ -43,7 +43,7 @@ export const EVENT_PANEL: LivePanel = {
 function explainMissingEvents(state: ScreenState): string {
   if (isLoginRefused(state)) return 'Events need a login. Restart the TUI with a valid secret.';
   // Nodes do not announce a grant, and asking again would be a stream of rejected requests.
-  return isStatusForbidden(state) ? 'Events need the permission `read all`. After a grant, restart the TUI.' : '';
+  return isStatusForbidden(state) ? 'Events need the permission `monitor`. After a grant, restart the TUI.' : '';
 }
 
 const EVENT_ROWS_MAX = 3;

@@ -41,7 +41,8 @@ export interface PanelColumn<T> {
 /** A node reports at most this many queues, locks or files, so a panel with as many entries can be incomplete. */
 export const REPORTED_ENTRIES_MAX = 8;
 
-export const FORBIDDEN_PANEL_TEXT = 'This panel needs the permission `read all`.';
+export const forbiddenPanelText = (permission: 'monitor' | 'read all') =>
+  `This panel needs the permission \`${permission}\`.`;
 
 const COLUMN_GAP = 2;
 const COLUMN_WIDTH_MIN = 4;

@@ -262,7 +262,7 @@ function describeCondition(state: ScreenState, node: NodeView, condition: NodeDi
     case 'connecting':
       return 'no status received yet';
     case 'forbidden':
-      return 'status needs `read all`';
+      return 'status needs `monitor`';
     case 'silent':
       return `no response for ${formatDuration(state.now - (absenceStartOf(node, condition) ?? state.now))}`;
     case 'down':

@@ -8,7 +8,7 @@ import { type NodeLine, SCREEN_LIMITS, type ScreenState } from '../state/screen-
 import { focusedGroup, isStatusForbidden, scrolledState, sortedNodes } from '../state/selectors.js';
 import { BOX_FRAME_WIDTH, drawBox } from './box.js';
 import { type ScreenLayout, WIDE_CARD_WIDTH_MIN, widthAt } from './layout.js';
-import { FORBIDDEN_PANEL_TEXT } from './live-panel.js';
+import { forbiddenPanelText } from './live-panel.js';
 import { maskSessionIds } from './masked-names.js';
 import { dim, joinSegments, rowWidth, type ScreenRow, span } from './row.js';
 import type { Theme } from './theme.js';
@@ -103,7 +103,7 @@ function buildPanes(state: ScreenState, { mode, columns }: ScreenLayout): Pane[]
   if (node !== null && appLines.length > 0) return [appPane(`${node}: output`, columns)];
   const appWidth = isOneList || appLines.length === 0 ? 0 : Math.floor(columns * APP_PANE_SHARE);
   const subject = content === 'raw' ? 'log files' : content === 'all' ? 'all groups' : nameDisplayedGroup(state);
-  const emptyText = content !== 'raw' && isStatusForbidden(state) ? FORBIDDEN_PANEL_TEXT : 'nothing yet';
+  const emptyText = content !== 'raw' && isStatusForbidden(state) ? forbiddenPanelText('monitor') : 'nothing yet';
   const ids = isOneList ? [node] : sortedNodes(state).map(({ id }) => id);
   const panes = ids.map((id, index) => {
     const width = widthAt(index, ids.length, columns - appWidth);

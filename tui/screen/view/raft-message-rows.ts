@@ -32,7 +32,7 @@ const GAP_TEXTS: Readonly<Record<GapCause, string>> = {
   unreachable: 'no report after this',
   unsupported: 'release too old to record messages',
   // Release 0.10.0 refuses an unknown request of any user who is not an administrator.
-  forbidden: 'refused: needs `read all` and release 0.11.0',
+  forbidden: 'refused: needs `monitor` and release 0.11.0',
 };
 
 /** Returns a running node's last report. In a rewind, a message can be newer, and then supplies the timer. */

@@ -3,7 +3,7 @@ import { wrapWholeText } from '../../terminal/cells.js';
 import { type NodeLog, selectNodeLogs, termAt } from '../state/raft-logs.js';
 import { tellRaftStory } from '../state/raft-story.js';
 import type { ScreenState } from '../state/screen-state.js';
-import { focusedGroup, showsRaftMessages } from '../state/selectors.js';
+import { focusedGroup, isStatusRestricted, showsRaftMessages } from '../state/selectors.js';
 import { BOX_FRAME_WIDTH } from './box.js';
 import type { LivePanel } from './live-panel.js';
 import { maskSessionIds } from './masked-names.js';
@@ -88,6 +88,7 @@ function entryRows(state: ScreenState, logs: readonly NodeLog[], width: number, 
       width,
       theme,
     );
+  if (isStatusRestricted(state)) return [[dim('the entries need the permission `read all`')]];
   const canLoad = state.past === null || state.past.liveState !== undefined;
   return [[dim(canLoad ? 'loading the entries' : 'the entries were not recorded at this time')]];
 }

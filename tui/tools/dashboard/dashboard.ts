@@ -40,7 +40,7 @@ const SAMPLE_INTERVAL_MS = 1000;
 
 /**
  * Shows the dashboard until `q`, Ctrl-C, Ctrl-D or a signal, and then restores the terminal.
- * @throws ConcordError FORBIDDEN if the user lacks or loses `read all`, which every figure needs
+ * @throws ConcordError FORBIDDEN if the user lacks or loses `monitor`, which every figure needs
  */
 export async function runDashboard(options: DashboardOptions): Promise<void> {
   const { clock, cluster, theme } = options;
@@ -94,7 +94,7 @@ export async function runDashboard(options: DashboardOptions): Promise<void> {
   const unsubscribers = [
     cluster.observe((news) => {
       if (news.kind === 'down' && news.forbidden)
-        exit.abort(new ConcordError('FORBIDDEN', 'the dashboard needs the permission `read all`'));
+        exit.abort(new ConcordError('FORBIDDEN', 'the dashboard needs the permission `monitor`'));
       else store.dispatch({ kind: 'observation', news }, 'soon');
     }),
     options.supervisor?.watch(onProcesses),

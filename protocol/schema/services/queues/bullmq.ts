@@ -532,6 +532,11 @@ export const BULLMQ_SERVICE = {
     }),
     'bullmq.status': read(54, {
       ...READ,
+      needs: {
+        ...READ.needs,
+        // With `dedup`, the result has a job's id.
+        fromArgument: ({ dedup }, queue) => (dedup === undefined ? queueAccess(queue, 'read', 'monitor') : undefined),
+      },
       argument: namedParams(
         param('priorities', list(priority, JOBS_MAX), 'the priorities whose jobs are counted'),
         param('due_in_ms', delay_ms, 'omit the delayed jobs that are due later from `counts`'),

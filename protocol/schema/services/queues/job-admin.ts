@@ -10,7 +10,7 @@ import { type Decoded, param, params } from '../../primitives/params.js';
 import { writeAccess } from '../../primitives/permissions.js';
 import { formatExactMs, formatMsFlag } from '../command-format.js';
 import { command, limit, read, scaledLimit } from '../service.js';
-import { CONSUMES_JOBS, jobAccess } from './queue-access.js';
+import { CONSUMES_JOBS, jobAccess, onQueue } from './queue-access.js';
 import { delay_ms, id, JOB_ID, jobKey, name, priority } from './queue-fields.js';
 import { MESSAGE_STATES, QUEUE_NAMING, queueOrDefault, queuePrefix, READS_QUEUE, WRITES_QUEUE } from './queue-model.js';
 import { FINISHED_JOBS_MAX } from './queue-settings.js';
@@ -169,7 +169,7 @@ export const JOB_ADMIN_SERVICE = {
     }),
     'queue.counts': read(213, {
       since: 5,
-      ...READS_QUEUE,
+      ...onQueue('read', 'monitor'),
       argument: namedParams(param('priority', priority, 'the only priority to count')),
       result: namedFields({
         ready: u53,

@@ -3,7 +3,7 @@
 import { either, type FieldValue, flag, list, orNull, tuple, u32, u53 } from '../../../encoding/fields.js';
 import { clamped, identifier } from '../../primitives/bounds.js';
 import { type Decoded, param, params } from '../../primitives/params.js';
-import { READ_ALL_ACCESS } from '../../primitives/permissions.js';
+import { MONITOR_ACCESS } from '../../primitives/permissions.js';
 import { formatCounted, formatMsFlag, formatMsgpack } from '../command-format.js';
 import { scopedListing } from '../scoped.js';
 import { type AuditRule, command, read } from '../service.js';
@@ -62,7 +62,7 @@ const LIST_QUEUES = read(31, {
   listsShard: true,
   since: 2,
   nameRule: QUEUE_NAMING,
-  needs: READ_ALL_ACCESS,
+  needs: MONITOR_ACCESS,
   argument: params(param('glob', name, 'the pattern that the names must match'), ...NAME_PAGE),
   result: list(LISTED_QUEUE, batchLimit.value),
   description: `Lists the queues of one shard in name order. Result: one row per queue. ${BLOCKED_COUNT_NOTE} If the queue has a rate limit or a timed pause, \`blocked\` is followed by \`[rate, rate_period_ms, group_rate, group_rate_period_ms, ms until the pause ends]\`. A queue that is being restored reports a pause of 2^53 - 1 ms.`,
@@ -156,7 +156,7 @@ export const CORE_OPERATIONS = {
   }),
   'queue.size': read(18, {
     since: 1,
-    ...READS_QUEUE,
+    ...onQueue('read', 'monitor'),
     argument: params(),
     result: u53,
     description: 'Counts the messages of a queue that are ready for delivery. Result: the count.',

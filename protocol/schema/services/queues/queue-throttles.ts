@@ -9,7 +9,7 @@ import { nil } from '../../primitives/nil.js';
 import { param, params } from '../../primitives/params.js';
 import { formatExactMs } from '../command-format.js';
 import { command, limit, read, scaledLimit } from '../service.js';
-import { CONSUMES_JOBS } from './queue-access.js';
+import { CONSUMES_JOBS, onQueue } from './queue-access.js';
 import { RECEIPT, RETURN_RESULT } from './queue-fields.js';
 import { queuePrefix, READS_QUEUE, WRITES_QUEUE } from './queue-model.js';
 import { RATE_PERIOD_MS } from './queue-settings.js';
@@ -89,7 +89,7 @@ export const QUEUE_THROTTLE_SERVICE = {
     }),
     'queue.throttling': read(219, {
       since: 4,
-      ...READS_QUEUE,
+      ...onQueue('read', 'monitor'),
       argument: params(GROUP_OR_QUEUE),
       result: tuple(u53, u53),
       description:

@@ -67,7 +67,12 @@ export const TRACE_COMMANDS = {
       const missingNodes: string[] = [];
       for (const { id: node, response } of selected) {
         if (response instanceof ConcordError && response.code === 'FORBIDDEN') throw response;
-        const slowest = response instanceof ConcordError ? undefined : (response as NodeState).slowest;
+        const { slowest, restricted }: Partial<NodeState> =
+          response instanceof ConcordError ? {} : (response as NodeState);
+        if (restricted)
+          throw new ConcordError('FORBIDDEN', 'slowest needs the permission `read all`', {
+            details: { needs: 'read all' },
+          });
         if (slowest === undefined) missingNodes.push(node);
         else rows.push(...slowest.map((slow) => ({ ...slow, node })));
       }

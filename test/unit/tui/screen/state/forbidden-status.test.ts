@@ -14,7 +14,7 @@ import { healthyScreen } from '../../../../support/tui/headless-screen.js';
 const forbid = (node: string) => ({ kind: 'down', node, address: '', reason: 'forbidden', forbidden: true }) as const;
 const report = (node: string) => statusEvent(node, { c: leaderState(node), s0: leaderState(node) });
 
-describe('a user whose permission `read all` changes', () => {
+describe('a user whose permission `monitor` changes', () => {
   it('keeps no report of a node that is down during the revocation', () => {
     const { nodes } = healthyScreen().observe(downEvent('n1', 'closed'), forbid('n2'), forbid('n3')).state;
     expect(nodes['n1']).to.deep.include({ link: 'down', told: {}, groups: {} });
@@ -62,7 +62,7 @@ describe('a user whose permission `read all` changes', () => {
   });
 });
 
-describe('the queue panel of a user without `read all`', () => {
+describe('the queue panel of a user without `monitor`', () => {
   /** Polls once per round. A round gives the number of queues in each shard, or null if the shard is unavailable. */
   async function renderAfter(...rounds: Record<string, number | null>[]): Promise<string[]> {
     const screen = healthyScreen();
