@@ -38,7 +38,7 @@ interface PreviousVersion {
 export class Appender {
   readonly #fetcher: ChunkFetcher;
   readonly #hashes: IncrementalHashes;
-  /** The SHA-256 state over all bytes of each recently appended multi-chunk file, by the file's root hash. */
+  /** The SHA-256 state over all bytes of each recently appended multi-chunk file, by the file's size and root. */
   readonly #fileHashes = new LruCache<ResumableSha256>(CACHED_FILE_HASHES_MAX);
 
   constructor(fetcher: ChunkFetcher, hashes: IncrementalHashes) {
@@ -106,7 +106,7 @@ export class Appender {
     { root, size, hashState, tailBytes, tailChunk }: PreviousVersion,
     done: (error: ConcordError | null, hash: ResumableSha256 | null) => void,
   ): void {
-    const cached = this.#fileHashes.get(root);
+    const cached = this.#fileHashes.get(fileKeyOf(root, size));
     const isMultiChunk = hasIndex(size);
     if (cached !== undefined) done(null, cached.copy());
     else if (isMultiChunk && hashState === '') done(null, null);
@@ -143,7 +143,7 @@ export class Appender {
     const prefix = hasIndex(previous.size)
       ? { parent: previous.root, parentBytes: previous.fullChunkHashes.length }
       : null;
-    this.#fileHashes.set(root, hash);
+    this.#fileHashes.set(fileKeyOf(root, size), hash);
     return {
       root,
       size,
@@ -153,6 +153,11 @@ export class Appender {
       newChunks: [...tailChunks, { chunk: root, data: prefix === null ? index : tailHashes, prefix }],
     };
   }
+}
+
+/** Without the size, a user could store another file's index as a single chunk, and continue that file's hash. */
+function fileKeyOf(root: ChunkHash, size: number): string {
+  return `${size} ${root}`;
 }
 
 function createWholeChunk(data: Buffer): ChunkData {

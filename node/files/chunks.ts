@@ -1,9 +1,12 @@
 /** Chunk hashes and chunk indexes. A chunk's ID is its SHA-256, as the binary string that file rows use. */
 import { createHash } from 'node:crypto';
 import { FILE_SERVICE, HASH_BYTES } from '../../protocol/schema/services/files.js';
+import type { WireMessage } from '../../protocol/wire/messages.js';
 import { hashToBuffer } from '../services/files/rows.js';
 
 export type ChunkHash = string;
+
+export type ChunkRequest = Extract<WireMessage, { kind: `chunk${string}` | `file_${string}` }>;
 
 export const formatChunkHash = (chunk: ChunkHash): string => hashToBuffer(chunk).toString('hex');
 

@@ -9,7 +9,7 @@ import type { FileCopiesState } from '../../protocol/schema/node-state.js';
 import { findOperation } from '../../protocol/schema/operations.js';
 import { FILE_SERVICE } from '../../protocol/schema/services/files.js';
 import type { Envelope } from '../../protocol/wire/envelope.js';
-import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
+import type { MessageOf } from '../../protocol/wire/messages.js';
 import type { FileSystem } from '../environment/environment.js';
 import { type Requester, sendFailure } from '../network/client.js';
 import { hashToBuffer, hashToString, type VersionRow } from '../services/files/rows.js';
@@ -18,11 +18,20 @@ import { Appender } from './appender.js';
 import { BackupPins } from './backup-pins.js';
 import { ChunkEraser } from './chunk-eraser.js';
 import { type ChunkCallback, ChunkFetcher, type ChunkFetcherHost } from './chunk-fetcher.js';
+import { ChunkGuard, type ChunkGuardHost } from './chunk-guard.js';
 import { ChunkHolders } from './chunk-holders.js';
 import { ChunkReclaimer, type ChunkReclaimerHost } from './chunk-reclaimer.js';
 import { ChunkReplicator, type ChunkReplicatorHost } from './chunk-replicator.js';
 import { ChunkStore } from './chunk-store.js';
-import { type ChunkHash, formatChunkHash, hashChunk, hasIndex, matchesChunkHash, parseChunkIndex } from './chunks.js';
+import {
+  type ChunkHash,
+  type ChunkRequest,
+  formatChunkHash,
+  hashChunk,
+  hasIndex,
+  matchesChunkHash,
+  parseChunkIndex,
+} from './chunks.js';
 import { ErasureFile } from './erasure-file.js';
 import { FileAdmin } from './file-admin.js';
 import { GarbageCollector, type GarbageCollectorHost } from './garbage-collector.js';
@@ -33,6 +42,7 @@ import { LocalChunks, type LocalChunksHost } from './local-chunks.js';
 import { MaintenanceScheduler } from './maintenance-scheduler.js';
 import { PackRewriter } from './pack-rewriter.js';
 import { PeerChunks, type PeerChunksHost } from './peer-chunks.js';
+import { ReceiptKeys } from './receipt-keys.js';
 import { RemovedVersions } from './removed-versions.js';
 import { Scrubber } from './scrubber.js';
 import type { FileSettings } from './settings.js';
@@ -56,13 +66,12 @@ export interface NodeFilesHost
   extends Omit<ChunkReplicatorHost, 'onUploadRefused'>,
     ChunkFetcherHost,
     VersionSyncHost,
+    ChunkGuardHost,
     Pick<ChunkReclaimerHost, 'purgeFiles' | 'catchUp' | 'event'>,
     Omit<LocalChunksHost, 'onChunkArrived'>,
     Pick<PeerChunksHost, 'nodes'> {
   hasLeader(): boolean;
 }
-
-export type ChunkRequest = Extract<WireMessage, { kind: `chunk${string}` | `file_${string}` }>;
 
 export class NodeFiles {
   readonly #host: NodeFilesHost;
@@ -87,6 +96,8 @@ export class NodeFiles {
   #knownPeers = '';
   /** The store's count of corrupt copies when the last check of all versions began. */
   #checkedCorruptCount = 0;
+  readonly #receiptKeys: ReceiptKeys;
+  readonly guard: ChunkGuard;
   readonly admin: FileAdmin;
   readonly reclaimer: ChunkReclaimer;
   readonly eraser: ChunkEraser;
@@ -109,6 +120,11 @@ export class NodeFiles {
     });
     const { timers } = this.#peers;
     const defer = (task: () => void) => timers.defer(task);
+    this.#receiptKeys = new ReceiptKeys(env.files, directory, this.#peers, host);
+    this.guard = new ChunkGuard(host, this.#receiptKeys, {
+      defer,
+      readChunk: (hash, done) => this.readChunk(hash, done),
+    });
     const periods = new GracePeriods(keep_ms);
     this.store = new ChunkStore(env.files, directory, env.scheduler);
     const onChunkArrived = (chunk: ChunkHash, isFetched: boolean) => {
@@ -228,6 +244,7 @@ export class NodeFiles {
     if (peers === this.#knownPeers) return;
     this.#knownPeers = peers;
     this.sync.retryMissing();
+    this.#receiptKeys.onPeersChanged();
   }
 
   /**
@@ -258,7 +275,8 @@ export class NodeFiles {
   }
 
   /** Starts a grace period for a removed version's chunks, so that clients can finish reading it. */
-  onVersionRemoved(version: VersionRow): void {
+  onVersionRemoved(version: VersionRow, path: string): void {
+    this.guard.onVersionRemoved(version, path);
     this.sync.onVersionRemoved(version.number);
     this.#maintenance.markGarbagePossible();
     this.#removedVersions.add(version);
@@ -307,6 +325,15 @@ export class NodeFiles {
       client.respond({ kind: 'answer', correlation, value });
     };
     const reject = (error: ConcordError) => sendFailure(client, correlation, error);
+    const allow = (adapt?: (value: unknown) => unknown) =>
+      this.#serveAllowed(client, message, adapt ? (value) => respond(adapt(value)) : respond, reject);
+    if (this.guard.isRestricted(client.user))
+      this.guard.screen(client, client.user, message, { allow, respond, reject });
+    else allow();
+  }
+
+  #serveAllowed(client: Requester, message: ChunkRequest, respond: ChunkRespondCallback, reject: RejectCallback): void {
+    const { correlation } = message;
     switch (message.kind) {
       case 'chunks_have':
         if (!client.renewsChunks) this.reclaimer.keepThroughPurges(message.hashes.map(hashToString));
@@ -319,8 +346,9 @@ export class NodeFiles {
         this.#serveWrite(message, respond, reject);
         return;
       case 'chunk_read':
+      case 'file_chunk':
         client.queueLargeResponse((finish) =>
-          this.#serveRead(message, (error, data) => {
+          this.#serveRead({ fetch: true, ...message }, (error, data) => {
             if (data === null) reject(error ?? noCopyError(hashToString(message.hash)));
             else respond(data);
             finish();
@@ -328,6 +356,7 @@ export class NodeFiles {
         );
         return;
       case 'chunks_spread':
+      case 'file_spread':
         this.#serveReplicate(message, respond, reject);
         return;
       case 'chunk_grow':
@@ -350,6 +379,15 @@ export class NodeFiles {
         return;
       case 'file_stage':
         this.#serveStage(message, respond, reject);
+        return;
+      case 'file_open':
+        // The guard has answered the users who need receipts.
+        respond(Buffer.alloc(0));
+        return;
+      case 'chunk_keys':
+        // An operator who had the keys could still sign receipts after losing `operate`.
+        if (client.user === undefined) this.#receiptKeys.merge(message.keys, respond);
+        else reject(new ConcordError('FORBIDDEN', 'only nodes can send chunk_keys'));
         return;
       default:
         message satisfies never;
@@ -449,7 +487,7 @@ export class NodeFiles {
   }
 
   #serveReplicate(
-    { root, size, wanted, deadline_ms }: MessageOf<'chunks_spread'>,
+    { root, size, wanted, deadline_ms }: MessageOf<'chunks_spread'> | MessageOf<'file_spread'>,
     respond: ChunkRespondCallback,
     reject: RejectCallback,
   ): void {

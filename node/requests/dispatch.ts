@@ -188,6 +188,10 @@ function dispatch(handlers: RequestHandlers, client: ClientConnection, message: 
     case 'chunks_spread':
     case 'file_append':
     case 'file_stage':
+    case 'file_open':
+    case 'file_chunk':
+    case 'file_spread':
+    case 'chunk_keys':
     case 'chunk_grow':
     case 'chunk_piece': {
       const notReady = handlers.checkFilesReady();

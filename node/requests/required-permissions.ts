@@ -4,19 +4,28 @@ import { parseFence } from '../../protocol/schema/fence.js';
 import { findOperation } from '../../protocol/schema/operations.js';
 import {
   type AccessRequirement,
+  BACKUP_ACCESS,
   OPERATE_ACCESS,
+  type Permission,
   readAccess,
   writeAccess,
 } from '../../protocol/schema/primitives/permissions.js';
 import { ORDER_FENCE } from '../../protocol/schema/services/queues/bullmq-format.js';
 import { decodeEnvelope } from '../../protocol/wire/envelope.js';
 import type { WireMessage } from '../../protocol/wire/messages.js';
+import { findMissingPermission } from '../engine/permissions.js';
 import type { RequestDescription } from '../network/client.js';
 import { adminPermissions, STATUS_STREAM_ACCESS } from './admin-permissions.js';
 
-/** Chunks belong to no file name, so a user who can read any file can read every chunk whose hash they know. */
+/** Chunks belong to no file name. `ChunkGuard` further limits the users who cannot read all files. */
 const READ_CHUNKS: readonly AccessRequirement[] = [{ level: 'read', kind: 'file', name: null }];
 const WRITE_CHUNKS: readonly AccessRequirement[] = [{ level: 'write', kind: 'file', name: null }];
+
+const READ_ALL_FILES: readonly AccessRequirement[] = [{ level: 'read', kind: 'file', name: '', isPrefix: true }];
+
+export function canReadAllFiles(rights: readonly Permission[]): boolean {
+  return [READ_ALL_FILES, BACKUP_ACCESS].some((needs) => !findMissingPermission(rights, needs, () => false));
+}
 
 /** A request that cannot be decoded needs the `operate` permission, so that other users get no further with it. */
 export function requiredAccessOf(message: WireMessage): RequestDescription {
@@ -54,6 +63,10 @@ function decodeRequiredAccess(message: WireMessage): RequestDescription {
     case 'chunk_grow':
     case 'chunks_spread':
       return needs(...WRITE_CHUNKS);
+    case 'file_open':
+    case 'file_chunk':
+      return needs(readAccess('file', message.path));
+    case 'file_spread':
     case 'file_append':
     case 'file_stage':
       return needs(writeAccess('file', message.path));

@@ -17,7 +17,7 @@ import {
   u53,
 } from '../encoding/fields.js';
 import { LIMITS } from '../limits.js';
-import { FILE_DURABILITY_LEVELS, FILE_SERVICE, HASH_FIELD } from '../schema/services/files.js';
+import { FILE_DURABILITY_LEVELS, FILE_SERVICE, HASH_FIELD, RECEIPT_BYTES } from '../schema/services/files.js';
 
 /** Sent in every hello. Peers and clients with another protocol version are refused. */
 export const PROTOCOL_VERSION = 1;
@@ -44,6 +44,11 @@ export const OVERDUE_SESSIONS_MAX = 10_000;
 /** With this many IDs, `waits_verify` is still a light request. */
 export const VERIFIED_WAITS_MAX = 256;
 export const CUT_CLIENTS_MAX = 256;
+export const RECEIPT_KEY_BYTES = 44;
+/** At this limit, nodes drop the oldest key. Only a node that has no key creates one. */
+export const RECEIPT_KEYS_MAX = 64;
+/** The chunks of the largest file, including its index. */
+const FILE_CHUNKS_MAX = FILE_SERVICE.limits.file_bytes_max.value / FILE_SERVICE.limits.chunk_bytes_max.value + 1;
 
 const id = text(LIMITS.id_length_max);
 const group = text(LIMITS.group_length_max);
@@ -201,6 +206,41 @@ export const MESSAGES = {
    * or NO_COPY. A node that was down uses it to fetch only the appended part of a file.
    */
   chunk_piece: message(31, 'client', { correlation, hash: HASH_FIELD }),
+  /**
+   * Returns the receipts for the root of a file version and for `count` of its chunks from position `first`, each after
+   * its hash. Send this and the next two messages only after a failure with the detail `needs_receipt`.
+   */
+  file_open: message(83, 'client', {
+    correlation,
+    path: text(FILE_SERVICE.limits.path_bytes_max.value),
+    version: u53,
+    root: HASH_FIELD,
+    first: u32,
+    count: u32,
+  }),
+  /** Like `chunk_read` with `fetch`, for a user who needs receipts. */
+  file_chunk: message(84, 'client', {
+    correlation,
+    deadline_ms: u32,
+    path: text(FILE_SERVICE.limits.path_bytes_max.value),
+    hash: HASH_FIELD,
+    receipt: bytes(RECEIPT_BYTES),
+  }),
+  /**
+   * Like `chunks_spread`, for a user who needs receipts. `receipts` has that of the root and those of the chunks in its
+   * index, or only the receipt of an earlier staging. The response ends with the receipt for `file.put`.
+   */
+  file_spread: message(85, 'client', {
+    correlation,
+    deadline_ms: u32,
+    path: text(FILE_SERVICE.limits.path_bytes_max.value),
+    root: HASH_FIELD,
+    size: u53,
+    wanted: oneOf(...FILE_DURABILITY_LEVELS),
+    receipts: bytes(FILE_CHUNKS_MAX * RECEIPT_BYTES),
+  }),
+  /** Exchanges the keys that sign receipts. Only nodes can send it, and only under rules 11 or later. */
+  chunk_keys: message(86, 'client', { correlation, keys: bytes(RECEIPT_KEYS_MAX * RECEIPT_KEY_BYTES) }),
   /**
    * Opens a subscription at a Raft group's leader. The leader sends `subscription_page` messages, until a `reply` or a
    * `failure` ends the subscription. `cluster` is the full name of the cluster from which the cursor in `body` came, or
@@ -532,6 +572,8 @@ export function payloadBytesOf(message: WireMessage): number {
     case 'file_append':
     case 'file_stage':
       return message.data.length;
+    case 'file_spread':
+      return message.receipts.length;
     default:
       return 0;
   }

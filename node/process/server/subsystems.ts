@@ -8,6 +8,7 @@ import { LossReporter } from '../../cache/loss-reporter.js';
 import { DEFAULT_CACHE_SETTINGS, NodeCache, type NodeCacheHost } from '../../cache/node-cache.js';
 import { RecallLimit } from '../../cache/recall-limit.js';
 import { RenewalGate } from '../../cache/renewal-gate.js';
+import { RULES_V11 } from '../../engine/rules.js';
 import type { Environment } from '../../environment/environment.js';
 import { rowsAfter, type StateStore } from '../../environment/state-store.js';
 import { NodeFiles, type NodeFilesHost } from '../../files/node-files.js';
@@ -40,7 +41,7 @@ import { InvitationHandler } from '../../requests/invitation.js';
 import { ReadHandler } from '../../requests/reads.js';
 import { recheckConnections } from '../../requests/recheck.js';
 import { Redirects } from '../../requests/redirects.js';
-import { requiredAccessOf } from '../../requests/required-permissions.js';
+import { canReadAllFiles, requiredAccessOf } from '../../requests/required-permissions.js';
 import { SessionAddresses } from '../../requests/session-addresses.js';
 import { SubscriptionTable } from '../../requests/subscriptions.js';
 import { TimeSkipper } from '../../requests/time-skipper.js';
@@ -299,7 +300,7 @@ export class Subsystems {
       findOutdatedMember: (raft, version) =>
         this.network.members.features.findOutdatedMember(version, (id) => raft.hasVoter(id)),
       readBatch: (location, done) => this.#readEntryBatch(location, done),
-      onFileVersionRemoved: (version) => this.files.onVersionRemoved(version),
+      onFileVersionRemoved: (version, path) => this.files.onVersionRemoved(version, path),
       readRow: (group, key) => store.get(spaceOf(group), key),
       rowsAfter: (group, key) => rowsAfter(store, spaceOf(group), key),
       onWaitsDropped: (replica, clients) => this.redirects.announceDroppedWaits(replica, clients),
@@ -376,6 +377,7 @@ export class Subsystems {
       checkPermissions: (user, envelope) =>
         checkPermissions(accessStateOf(groups), user, requiredAccessOf({ kind: 'command', correlation: 0, envelope })),
       verifyPreconditions: (command, done) => this.files.verifyChunksExist(command, done),
+      checkReceipt: (user, command) => this.files.guard.checkCommit(user, command),
       observeOutcome: (client, command) =>
         audit.watchCommand(command.session === 0 ? sessionAddresses.watchSessionOpen(client) : client, command),
     };
@@ -551,6 +553,9 @@ export class Subsystems {
       metadata: () => (groups.coordination.suspended ? null : groups.files),
       clusterTime: () => groups.coordination.machine.time,
       hasLeader: () => groups.coordination.raft.leader !== '',
+      hasUsers: () => groups.users.size > 0,
+      canReadAllFiles: (user) => canReadAllFiles(groups.users.find(user)?.rights ?? []),
+      areReceiptsRequired: () => groups.coordination.machine.rules.version >= RULES_V11,
       purgeFiles: (upTo, done) => internalClient.runCommand('file.purge', [upTo], (count) => done(count ?? null)),
       catchUp: (done) => groups.coordination.confirmRead(this.now() + READ_INDEX_WAIT_MS_MAX, (error) => done(!error)),
       reportVersions: (upTo, missing, done) =>

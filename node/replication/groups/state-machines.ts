@@ -22,7 +22,7 @@ import { type GroupRowSource, GroupRows } from './group-rows.js';
 const READ_CACHE_FRACTION = 1 / 16;
 
 export interface StateMachinesHost extends GroupRowSource {
-  onFileVersionRemoved(version: VersionRow): void;
+  onFileVersionRemoved(version: VersionRow, path: string): void;
 }
 
 export class StateMachines {

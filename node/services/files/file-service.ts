@@ -112,7 +112,7 @@ const PURGE_ADVICE = 'with `rm PATH --purge` or `remove(path, { purge: true })`'
 type FileQueue = ReadonlyIndex<readonly [number, string], FileVersionsRow>;
 
 /** Called for each file version that is permanently deleted, so that its contents can be freed. */
-export type OnVersionDeleted = (version: VersionRow) => void;
+export type OnVersionDeleted = (version: VersionRow, path: string) => void;
 
 export interface ReplicationPolicy {
   readonly replicas: number;
@@ -435,7 +435,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     this.#dates.onPathDeleted(path, deleted);
     if (kept.length === 0) this.#fileByPath.delete(path);
     else this.#fileByPath.put(path, { ...row, versions: kept });
-    this.#deleteVersions(deleted);
+    this.#deleteVersions(path, deleted);
   }
 
   #revert({ path, version: number }: FieldsOf<'file.revert'>, at: Position): OutcomeOf<'file.revert'> {
@@ -551,7 +551,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     const versions = [newest, ...(previous?.versions ?? [])];
     const dropped = versions.splice(previous && this.#hasExpired(previous) ? 1 : this.#limits.versions_max);
     this.#fileByPath.put(path, { versions, deletionNumber: 0, removedAt: 0, expiresAt });
-    this.#deleteVersions(dropped);
+    this.#deleteVersions(path, dropped);
     return versionResult(newest.number);
   }
 
@@ -587,13 +587,13 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
   #deleteFile(path: string, { versions }: FileVersionsRow): void {
     if (this.#rules.version >= RULES_V10) this.#dates.onPathDeleted(path, versions);
     this.#fileByPath.delete(path);
-    this.#deleteVersions(versions);
+    this.#deleteVersions(path, versions);
   }
 
-  #deleteVersions(versions: readonly VersionRow[]): void {
+  #deleteVersions(path: string, versions: readonly VersionRow[]): void {
     for (const version of versions) {
       if (this.#descriptionByVersion.size > 0) this.#descriptionByVersion.delete(version.number);
-      this.#onVersionDeleted(version);
+      this.#onVersionDeleted(version, path);
     }
   }
 

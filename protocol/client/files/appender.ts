@@ -8,7 +8,7 @@ import { Backoff } from '../../platform/backoff.js';
 import { FIND_RESULT } from '../../schema/services/files.js';
 import { ConcurrencyLimiter } from '../session/concurrency-limiter.js';
 import type { ClusterConnection } from '../session/connection.js';
-import { abortableSleep, type ChunkClient, type ChunkOptions } from './chunk-client.js';
+import { abortableSleep, type ChunkClient, type FileChunkOptions } from './chunk-client.js';
 import { BufferPieces, CHUNK_BYTES, checkFileSize, prepend, readFirstChunk } from './chunks.js';
 import { fetchChunk, fetchChunkHashes, fetchChunks } from './download.js';
 import { type CatalogFileRow, type FileCatalog, type FileWrite, REPLICATE_ATTEMPTS_MAX } from './file-catalog.js';
@@ -178,13 +178,13 @@ export class FileAppender {
     }
   }
 
-  #createBackoff({ signal }: ChunkOptions): () => Promise<void> {
+  #createBackoff({ signal }: FileChunkOptions): () => Promise<void> {
     const { timers, random } = this.#connection;
     const backoff = new Backoff(BACKOFF_MIN_MS, BACKOFF_MAX_MS, random);
     return () => abortableSleep(timers, backoff.nextDelayMs(), signal);
   }
 
-  async #readAppendBase(row: CatalogFileRow | undefined, resolved: ChunkOptions): Promise<AppendBase> {
+  async #readAppendBase(row: CatalogFileRow | undefined, resolved: FileChunkOptions): Promise<AppendBase> {
     const nodes = this.#chunkClient();
     const all = row === undefined ? [] : await fetchChunkHashes(nodes, row, resolved);
     const { size = 0, hashState: state = null } = row === undefined ? {} : FIND_RESULT.toFields(row);
@@ -210,7 +210,7 @@ export class FileAppender {
     return { hashes, tail, tailBytes, hasher };
   }
 
-  async *#readUploadedBytes({ hashes, offset }: ConflictedAppend, resolved: ChunkOptions): AsyncGenerator<Buffer> {
+  async *#readUploadedBytes({ hashes, offset }: ConflictedAppend, resolved: FileChunkOptions): AsyncGenerator<Buffer> {
     let skipBytes = offset;
     for await (const { bytes } of fetchChunks(this.#chunkClient(), hashes, resolved)) {
       yield bytes.subarray(skipBytes);

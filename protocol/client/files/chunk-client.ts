@@ -8,6 +8,7 @@ import { Backoff } from '../../platform/backoff.js';
 import type { Env, Random } from '../../platform/env.js';
 import type { TimerHeap } from '../../platform/timer-heap.js';
 import { COORDINATION_GROUP } from '../../schema/routing.js';
+import { HASH_BYTES, RECEIPT_BYTES } from '../../schema/services/files.js';
 import type { LinkPool } from '../links/links.js';
 import { onAbort } from '../session/abort.js';
 import { callError, explainOutage } from '../session/calls/call-errors.js';
@@ -15,14 +16,21 @@ import type { QuerySpec } from '../session/calls/query.js';
 import type { QueryKind } from '../session/calls/run-query.js';
 import type { CallResponse } from '../session/types.js';
 import { ChunkPresence } from './chunk-presence.js';
-import { SMALL_BYTES_MAX } from './chunks.js';
-import { type ChunkOptions, DataChannel, type DataRequest, IDEMPOTENT_QUERY } from './data-channel.js';
+import { isReceiptNeeded } from './chunk-receipts.js';
+import { CHUNK_BYTES, SMALL_BYTES_MAX } from './chunks.js';
+import {
+  type ChunkOptions,
+  DataChannel,
+  type DataRequest,
+  type FileChunkOptions,
+  IDEMPOTENT_QUERY,
+} from './data-channel.js';
 import { ReadAheadBudget } from './read-ahead.js';
 import { RequestTurns } from './request-turns.js';
 import { SourceBudget } from './source-budget.js';
 import { TransferWaits } from './transfer-waits.js';
 
-export type { ChunkOptions, DataRequest };
+export type { ChunkOptions, DataRequest, FileChunkOptions };
 
 /** Errors that can resolve once other nodes are available again. */
 const RETRYABLE_CODES: ReadonlySet<ErrorCode> = new Set([
@@ -37,8 +45,19 @@ const AWAITING_ALL_BYTES_MAX = 2 * SMALL_BYTES_MAX;
 const BACKOFF_MIN_MS = 25;
 const BACKOFF_MAX_MS = 1000;
 
-/** The nodes that have all chunks of a file, and the cluster time from which they guarantee to retain them. */
-export type FileCopies = readonly [nodes: readonly string[], staged_at: number];
+/**
+ * The nodes that have all chunks of a file, and the cluster time from which they guarantee to retain them. A user who
+ * may not read all files also gets the receipt for the commit.
+ */
+export type FileCopies = readonly [nodes: readonly string[], staged_at: number, receipt?: Buffer];
+
+/** A file to replicate: with the hashes of its chunks after an upload, or with the receipt of an earlier staging. */
+interface ReplicatedFile {
+  readonly root: Buffer;
+  readonly size: number;
+  readonly hashes?: readonly Buffer[];
+  readonly receipt?: Buffer | undefined;
+}
 
 /** The result of an append on the nodes: the version to replace, and the new version's fields for `file.put`. */
 export type StagedAppend = readonly [
@@ -70,6 +89,8 @@ export class ChunkClient {
   readonly #presence: ChunkPresence;
   readonly #waits: TransferWaits;
   #awaitingAllBytes = 0;
+  /** Set once a node has demanded a receipt, which also proves that all nodes support the messages for receipts. */
+  #needsReceipts = false;
   #isClosed = false;
 
   constructor(
@@ -191,7 +212,7 @@ export class ChunkClient {
   async write(
     hash: Buffer,
     data: Buffer,
-    options: ChunkOptions,
+    options: FileChunkOptions,
     chooseNode: () => string,
     hasOtherNode: () => boolean,
   ): Promise<void> {
@@ -200,25 +221,72 @@ export class ChunkClient {
     // `hasEffect` prevents an automatic retry, so that after a disconnect the caller chooses the next node.
     const kind = { ...IDEMPOTENT_QUERY, hasEffect: true, hasOtherNode };
     await this.#waitForLink(data.length, options.node);
-    await this.send({ direction: 'up', bytes: data.length, isPatient: true, kind, buildMessage, chooseNode }, options);
+    const request = { direction: 'up', bytes: data.length, isPatient: true, kind, buildMessage, chooseNode } as const;
+    const { value } = await this.send(request, options);
+    const [_time, receipt] = Array.isArray(value) ? value : [];
+    if (Buffer.isBuffer(receipt)) options.receipts.add(hash, receipt);
   }
 
   /** Reads a chunk of `bytes` from `options.node`, or from any node if that is empty. @throws ConcordError NO_COPY */
-  async read(hash: Buffer, bytes: number, options: ChunkOptions): Promise<CallResponse> {
-    const buildMessage: QuerySpec['buildMessage'] = (correlation, deadline_ms) =>
-      ({ kind: 'chunk_read', correlation, deadline_ms, hash, fetch: true }) as const;
+  async read(hash: Buffer, bytes: number, options: FileChunkOptions): Promise<CallResponse> {
+    const { receipts } = options;
     await this.#waitForLink(bytes, options.node);
-    const request = { direction: 'down', bytes, isPatient: true, buildMessage } as const;
-    return await this.withRetry(options, () => this.send(request, options));
+    return await this.#withReceiptsIfNeeded(options, (needsReceipts) => {
+      const buildMessage: QuerySpec['buildMessage'] = (correlation, deadline_ms) =>
+        needsReceipts
+          ? { kind: 'file_chunk', correlation, deadline_ms, path: receipts.path, hash, receipt: receipts.get(hash) }
+          : { kind: 'chunk_read', correlation, deadline_ms, hash, fetch: true };
+      const request = { direction: 'down', bytes, isPatient: true, buildMessage } as const;
+      return this.withRetry(options, () => this.send(request, options));
+    });
+  }
+
+  /** Gets the receipts for the range in `options.receipts`, if the user is known to need them. @throws ConcordError */
+  async open(options: FileChunkOptions): Promise<void> {
+    if (!this.#needsReceipts) return;
+    const { path } = options.receipts;
+    await options.receipts.open(async (range) => {
+      const request: DataRequest = {
+        direction: 'down',
+        bytes: (range.count + 1) * (HASH_BYTES + RECEIPT_BYTES),
+        isPatient: true,
+        buildMessage: (correlation) => ({ kind: 'file_open', correlation, path, ...range }),
+      };
+      // Any node can issue receipts, and the caller's node may be only a preference.
+      const anyNode = { ...options, node: '' };
+      await this.#waitForLink(request.bytes, '');
+      return (await this.withRetry(anyNode, () => this.send(request, anyNode))).value as Buffer;
+    });
+  }
+
+  async #withReceiptsIfNeeded<T>(options: FileChunkOptions, run: (needsReceipts: boolean) => Promise<T>): Promise<T> {
+    if (!this.#needsReceipts)
+      try {
+        return await run(false);
+      } catch (error) {
+        if (!isReceiptNeeded(error)) throw error;
+        this.#needsReceipts = true;
+      }
+    await this.open(options);
+    return await run(true);
   }
 
   /** Copies all chunks of a file to a majority or to all nodes. @throws ConcordError TOO_FEW_COPIES, NO_COPY */
-  async replicate(root: Buffer, size: number, wanted: Copies, options: ChunkOptions): Promise<FileCopies> {
-    const buildMessage: QuerySpec['buildMessage'] = (correlation, deadline_ms) =>
-      ({ kind: 'chunks_spread', correlation, deadline_ms, root, size, wanted }) as const;
-    const { value } = await this.#replications[wanted].run(options, options, (options) => {
-      const request = { kind: this.#createStoreKind(options), isPatient: true, buildMessage };
-      return this.withRetry(options, () => this.#channelFor(0, options.node).ask(request, options));
+  async replicate(file: ReplicatedFile, wanted: Copies, options: FileChunkOptions): Promise<FileCopies> {
+    const { root, size, hashes = [], receipt } = file;
+    const { path } = options.receipts;
+    const listReceipts = () =>
+      receipt ?? Buffer.concat([root, ...(size > CHUNK_BYTES ? hashes : [])].map((hash) => options.receipts.get(hash)));
+    const { value } = await this.#withReceiptsIfNeeded(options, (needsReceipts) => {
+      const receipts = needsReceipts ? listReceipts() : undefined;
+      const buildMessage: QuerySpec['buildMessage'] = (correlation, deadline_ms) =>
+        receipts === undefined
+          ? { kind: 'chunks_spread', correlation, deadline_ms, root, size, wanted }
+          : { kind: 'file_spread', correlation, deadline_ms, path, root, size, wanted, receipts };
+      return this.#replications[wanted].run(options, options, (options) => {
+        const request = { kind: this.#createStoreKind(options), isPatient: true, buildMessage };
+        return this.withRetry(options, () => this.#channelFor(0, options.node).ask(request, options));
+      });
     });
     return value as FileCopies;
   }
@@ -234,13 +302,13 @@ export class ChunkClient {
     data: Buffer,
     least: number,
     wanted: Copies,
-    options: ChunkOptions,
+    options: FileChunkOptions,
   ): Promise<StagedAppend | null> {
     return this.limitCopies(data.length, wanted, async (copies) => {
       const staged = await this.#stageAppend(path, data, least, copies, options);
       if (staged === null || copies === wanted) return staged;
-      const [version, root, size, sha256, state] = staged;
-      const fileCopies = await this.replicate(root, size, wanted, { ...options, node: '' }).finally(
+      const [version, root, size, sha256, state, _nodes, _staged_at, receipt] = staged;
+      const fileCopies = await this.replicate({ root, size, receipt }, wanted, { ...options, node: '' }).finally(
         this.retain([root]),
       );
       return [version, root, size, sha256, state, ...fileCopies];

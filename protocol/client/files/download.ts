@@ -6,7 +6,7 @@ import { ConcordError } from '../../errors.js';
 import { FIND_RESULT, HASH_BYTES } from '../../schema/services/files.js';
 import { cancelledError, onAbort } from '../session/abort.js';
 import { describeValue, throwInvalid } from '../session/arguments.js';
-import type { ChunkClient, ChunkOptions } from './chunk-client.js';
+import type { ChunkClient, FileChunkOptions } from './chunk-client.js';
 import { CHUNK_BYTES, hashChunk, parseIndex } from './chunks.js';
 import type { CatalogFileRow } from './file-catalog.js';
 import type { FileInfo, FileStream } from './types.js';
@@ -20,22 +20,29 @@ export async function fetchChunk(
   nodes: ChunkClient,
   hash: Buffer,
   bytes: number,
-  options: ChunkOptions,
+  options: FileChunkOptions,
 ): Promise<FetchedChunk> {
   const { value, node } = await nodes.read(hash, bytes, options);
   if (Buffer.isBuffer(value) && hashChunk(value).equals(hash)) return { bytes: value, node };
   throw new ConcordError('NO_COPY', `node ${node} returned a corrupt file chunk: its checksum does not match`);
 }
 
+/** Returns the hashes of all chunks. The caller can then read those from position `first` up to `end`, exclusively. */
 export async function fetchChunkHashes(
   nodes: ChunkClient,
   row: CatalogFileRow,
-  options: ChunkOptions,
+  options: FileChunkOptions,
+  first = 0,
+  end = Number.POSITIVE_INFINITY,
 ): Promise<readonly Buffer[]> {
-  const { root, size } = FIND_RESULT.toFields(row);
+  const { version, root, size } = FIND_RESULT.toFields(row);
   if (size === 0) return [];
+  const count = Math.ceil(size / CHUNK_BYTES);
+  options.receipts.setRange({ version, root, first, count: Math.min(count, end) - first });
+  // The application can delay its first read until the version is gone.
+  await nodes.open(options);
   if (size <= CHUNK_BYTES) return [root];
-  const index = await fetchChunk(nodes, root, Math.ceil(size / CHUNK_BYTES) * HASH_BYTES, options);
+  const index = await fetchChunk(nodes, root, count * HASH_BYTES, options);
   return parseIndex(index.bytes, size);
 }
 
@@ -43,7 +50,7 @@ export async function fetchChunkHashes(
 export async function* fetchChunks(
   nodes: ChunkClient,
   hashes: readonly Buffer[],
-  options: ChunkOptions,
+  options: FileChunkOptions,
   remainingBytes = Number.POSITIVE_INFINITY,
 ): AsyncGenerator<FetchedChunk, void, undefined> {
   const requested: Promise<FetchedChunk>[] = [];

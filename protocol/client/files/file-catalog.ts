@@ -9,7 +9,8 @@ import { type FILE_DESCRIPTION, PUT_PARAMS, STAT_RESULT } from '../../schema/ser
 import { type ResolvedOptions, toVersionCondition } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { CallOptions } from '../session/types.js';
-import type { ChunkClient, ChunkOptions, FileCopies } from './chunk-client.js';
+import type { ChunkClient, ChunkOptions, FileChunkOptions, FileCopies } from './chunk-client.js';
+import { isReceiptNeeded } from './chunk-receipts.js';
 import type { StoredFile, TransferOptions } from './types.js';
 import type { UploadedFile } from './upload.js';
 
@@ -24,7 +25,7 @@ export interface FileWrite {
   readonly path: string;
   readonly copies: 'quorum' | 'all';
   readonly options: TransferOptions;
-  readonly callOptions: ResolvedOptions & ChunkOptions;
+  readonly callOptions: ResolvedOptions & FileChunkOptions;
   /** The size of the source in bytes, or null if it is unknown. */
   readonly totalBytes: number | null;
   /** The size that the source has or announces in bytes, or 0 if it is unknown. */
@@ -70,7 +71,7 @@ export class FileCatalog {
     const release = this.#chunkClient().retain([staged.root, ...staged.hashes]);
     try {
       for (let attempt = 1; ; attempt++) {
-        const fileCopies = await this.#chunkClient().replicate(staged.root, staged.size, copies, {
+        const fileCopies = await this.#chunkClient().replicate(staged, copies, {
           ...callOptions,
           node: '',
         });
@@ -90,17 +91,23 @@ export class FileCatalog {
   async put(
     { path, options, callOptions, description, expire_ms }: FileWrite,
     { root, size, sha256, hashState }: Omit<UploadedFile, 'hashes'>,
-    [nodes, staged_at]: FileCopies,
+    [nodes, staged_at, receipt]: FileCopies,
     ifVersion: number | undefined,
   ): Promise<StoredFile> {
     const condition = toVersionCondition(ifVersion);
-    const contents = { root, size, sha256, hash_state: hashState };
+    const contents = { root, size, sha256, hash_state: hashState, receipt };
     const file = PUT_PARAMS.toTuple({ path, ...contents, staged_at, nodes: [...nodes], condition, expire_ms });
-    const [version] = await this.#chunkClient().requests.run(callOptions, options, (options) =>
-      description === undefined
-        ? this.#connection.request(COORDINATION_DESTINATION, 'file.put', file, options)
-        : this.#connection.request(COORDINATION_DESTINATION, 'file.describe', [file, description], options),
-    );
+    const [version] = await this.#chunkClient()
+      .requests.run(callOptions, options, (options) =>
+        description === undefined
+          ? this.#connection.request(COORDINATION_DESTINATION, 'file.put', file, options)
+          : this.#connection.request(COORDINATION_DESTINATION, 'file.describe', [file, description], options),
+      )
+      .catch((error: unknown) => {
+        // The file was staged before the user needed receipts, or the leader has yet to get the receipt's key.
+        if (!isReceiptNeeded(error)) throw error;
+        throw new ConcordError('RESTAGE', `the leader could not verify the upload of ${path}: upload the file again`);
+      });
     const hash = (sha256 ?? root).toString('hex');
     return { path, version, size, sha256: hash, on: [...nodes].sort(), missing: this.membersExcept(nodes) };
   }

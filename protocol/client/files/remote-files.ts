@@ -32,6 +32,7 @@ import { type OptionNames, withSurplus } from '../session/option-names.js';
 import type { CallOptions } from '../session/types.js';
 import { FileAppender } from './appender.js';
 import { ChunkClient } from './chunk-client.js';
+import { ChunkReceipts } from './chunk-receipts.js';
 import { CHUNK_BYTES, checkFileSize, openSource, yieldOnce } from './chunks.js';
 import {
   ChunkStream,
@@ -182,12 +183,15 @@ export class RemoteFiles implements Files, ClientService {
         return { file, chunks: onProgress === undefined ? chunks : withProgress(chunks, length, onProgress) };
       };
       if (contents !== undefined && length > 0) return toDownload(yieldOnce(contents));
-      const chunkOptions = { ...resolved, signal };
+      const chunkOptions = { ...resolved, signal, receipts: new ChunkReceipts(path) };
       const { root } = FIND_RESULT.toFields(row);
-      const allHashes =
-        length === 0 ? [] : await fetchChunkHashes(nodes, row, chunkOptions).finally(nodes.retain([root]));
       const firstIndex = Math.floor(start / CHUNK_BYTES);
-      const hashes = allHashes.slice(firstIndex, Math.ceil((start + length) / CHUNK_BYTES));
+      const endIndex = Math.ceil((start + length) / CHUNK_BYTES);
+      const allHashes =
+        length === 0
+          ? []
+          : await fetchChunkHashes(nodes, row, chunkOptions, firstIndex, endIndex).finally(nodes.retain([root]));
+      const hashes = allHashes.slice(firstIndex, endIndex);
       // A new version can replace the file during the download, so have the nodes retain these chunks until it ends.
       const release = nodes.retain(hashes);
       if (signal.aborted) release();
@@ -326,7 +330,7 @@ export class RemoteFiles implements Files, ClientService {
     toVersionCondition(options.ifVersion);
     const description = mergeDescription(options);
     const expire_ms = this.#checkExpiry(options.expire_ms);
-    const callOptions = this.#checkPathAndOptions(path, options);
+    const callOptions = { ...this.#checkPathAndOptions(path, options), receipts: new ChunkReceipts(path) };
     const { totalBytes, findAnnouncedBytes } = source;
     const expectedBytes = totalBytes ?? (await findAnnouncedBytes?.()) ?? 0;
     checkFileSize(expectedBytes);

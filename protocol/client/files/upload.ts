@@ -4,7 +4,7 @@ import { ConcordError, type ErrorCode } from '../../errors.js';
 import { onAbort } from '../session/abort.js';
 import { toDefiniteError } from '../session/calls/call-errors.js';
 import { ConcurrencyLimiter } from '../session/concurrency-limiter.js';
-import type { ChunkClient, ChunkOptions } from './chunk-client.js';
+import type { ChunkClient, FileChunkOptions } from './chunk-client.js';
 import {
   CHUNK_BYTES,
   cancelledUploadError,
@@ -75,7 +75,7 @@ export class FileUpload {
   readonly #chunkClient: ChunkClient;
   readonly #callerSignal: AbortSignal | undefined;
   /** Has a signal that is also aborted if the upload fails. */
-  readonly #options: ChunkOptions;
+  readonly #options: FileChunkOptions;
   readonly #hasher: FileHasher;
   readonly #hashes: Buffer[];
   readonly #onProgress: (bytes: number) => void;
@@ -90,7 +90,7 @@ export class FileUpload {
   /** `existingHashes` are the file's first chunks, which the nodes already have and `hasher` already includes. */
   constructor(
     nodes: ChunkClient,
-    options: ChunkOptions,
+    options: FileChunkOptions,
     hasher: FileHasher,
     existingHashes: readonly Buffer[],
     onProgress: (bytes: number) => void,

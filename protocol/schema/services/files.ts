@@ -72,6 +72,8 @@ const limits = {
 };
 
 export const HASH_BYTES = 32;
+/** The size of a receipt, with which a user who may not read all files proves their access to a chunk or a root. */
+export const RECEIPT_BYTES = 28;
 
 export const HASH_FIELD: Field<Buffer> = {
   typeName: `${HASH_BYTES} bytes`,
@@ -150,6 +152,12 @@ export const PUT_PARAMS = params(
   param('nodes', nodes, 'the nodes that the `chunks_spread` request returned'),
   CONDITION,
   FILE_EXPIRY,
+  param(
+    'receipt',
+    orNull(opaqueBytes('receipt', RECEIPT_BYTES)),
+    'the receipt that a node returned with `staged_at`, if the user may not read all files',
+    { since: 11, default: null },
+  ),
 );
 export const FIND_RESULT = params(
   param('version', version, 'the version of the file'),

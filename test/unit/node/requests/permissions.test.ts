@@ -153,6 +153,11 @@ const ACCESS_MATRIX: [label: string, message: WireMessage, row: string][] = [
     '. . x . x x .',
   ],
   [
+    'opening a file in another directory',
+    { kind: 'file_open', correlation: 1, path: 'etc/a', version: 1, root: ZERO_HASH, first: 0, count: 1 },
+    '. . . x x x .',
+  ],
+  [
     'raising the fencing token of a lock',
     commandRequest('queue.enqueue', [Buffer.from('1')], { about: 'jobs', fence: 'deploy:99' }),
     '. . . . x x .',

@@ -1,0 +1,50 @@
+/** The receipts of one transfer. With them, a user who may not read all files can read and commit its chunks. */
+import { ConcordError } from '../../errors.js';
+import { HASH_BYTES, RECEIPT_BYTES } from '../../schema/services/files.js';
+import type { MessageOf } from '../../wire/messages.js';
+
+const NO_RECEIPT = Buffer.alloc(RECEIPT_BYTES);
+
+/** The chunks of an existing file version that the transfer uses. */
+export type OpenedRange = Pick<MessageOf<'file_open'>, 'version' | 'root' | 'first' | 'count'>;
+
+export class ChunkReceipts {
+  readonly path: string;
+  /** Latin-1 strings, because a Buffer would keep its whole frame in memory. */
+  readonly #byHash = new Map<string, string>();
+  #range: OpenedRange | undefined;
+  #opening: Promise<void> | undefined;
+
+  constructor(path: string) {
+    this.path = path;
+  }
+
+  add(hash: Buffer, receipt: Buffer): void {
+    this.#byHash.set(hash.toString('latin1'), receipt.toString('latin1'));
+  }
+
+  /** Returns zeros for a missing receipt, which the node does not need if the user can read all files by now. */
+  get(hash: Buffer): Buffer {
+    const receipt = this.#byHash.get(hash.toString('latin1'));
+    return receipt === undefined ? NO_RECEIPT : Buffer.from(receipt, 'latin1');
+  }
+
+  setRange(range: OpenedRange): void {
+    this.#range = range;
+    this.#opening = undefined;
+  }
+
+  /** Adds the receipts of the range, once. `request` returns the response to `file_open`. */
+  async open(request: (range: OpenedRange) => Promise<Buffer>): Promise<void> {
+    if (this.#range === undefined) return;
+    this.#opening ??= request(this.#range).then((pairs) => {
+      for (let at = 0; at < pairs.length; at += HASH_BYTES + RECEIPT_BYTES)
+        this.add(pairs.subarray(at, at + HASH_BYTES), pairs.subarray(at + HASH_BYTES, at + HASH_BYTES + RECEIPT_BYTES));
+    });
+    await this.#opening;
+  }
+}
+
+export function isReceiptNeeded(error: unknown): boolean {
+  return error instanceof ConcordError && error.details['needs_receipt'] === true;
+}
