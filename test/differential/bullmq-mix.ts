@@ -80,6 +80,7 @@ export class BullMQClients {
     if (random.chance(0.25)) this.#spawn();
     if (random.chance(0.15)) this.#manage(queue);
     if (random.chance(0.2)) this.#send('bullmq.manage', queue, STALLED_CHECK);
+    if (pair.rulesVersion >= RULES_V11 && random.chance(0.1)) this.#actAsClient(queue);
     if (random.chance(0.3)) this.#inspect(queue);
     if (random.chance(0.01)) pair.restoreBackup();
     jobIds.get(queue)?.push(this.#pickJob(queue));
@@ -369,6 +370,12 @@ export class BullMQClients {
           toPairs<ArgumentOf<'bullmq.manage'>[1][number]>({ ...fields, cursor }),
         ])?.[1],
     );
+  }
+
+  #actAsClient(queue: string): void {
+    const action = this.#random.pick(['open', 'record_events', 'throttle'] as const);
+    const fields = toPairs<ArgumentOf<'bullmq.manage'>[1][number]>({ library: ['bullmq:6', '10'], value: 5 });
+    if (this.#send('bullmq.manage', queue, [action, fields]) !== undefined) this.observed.add(`manage ${action}`);
   }
 
   /** Some clients stop after the first page. */
