@@ -134,6 +134,7 @@ async function runRevocationCases(change: (fixture: RevocationFixture) => Promis
 }
 
 const FORBIDDEN_OUTCOME = { afterOneSecond: 'FORBIDDEN', finally: 'FORBIDDEN', isLeft: true };
+const UNDISTURBED_OUTCOME = { afterOneSecond: 'waiting', finally: 'done', isLeft: true };
 
 const operationsDeclaring = (kind: LastingEffect) =>
   Object.entries(OPERATIONS)
@@ -151,23 +152,51 @@ describe('blocking operations and operations that hold a resource', () => {
     before(async () => {
       observed = await runRevocationCases((fixture) => fixture.grant('ann', REDUCED_PERMISSIONS), false);
     });
-    const undisturbed = { afterOneSecond: 'waiting', finally: 'done', isLeft: true };
 
     for (const [title, { isAlwaysPermitted }] of Object.entries({ ...WAIT_CASES, ...COMPOUND_WAIT_CASES }))
       if (isAlwaysPermitted)
         it(`keeps a blocked ${title} call waiting, because it needs no permission`, () => {
-          expect(observed.get(`lost wait ${title}`)).to.deep.equal(undisturbed);
+          expect(observed.get(`lost wait ${title}`)).to.deep.equal(UNDISTURBED_OUTCOME);
         });
       else
         it(`fails a waiting ${title} with FORBIDDEN, but only on the forbidden resource`, () => {
           expect(observed.get(`lost wait ${title}`)).to.deep.equal(FORBIDDEN_OUTCOME);
-          expect(observed.get(`kept wait ${title}`)).to.deep.equal(undisturbed);
+          expect(observed.get(`kept wait ${title}`)).to.deep.equal(UNDISTURBED_OUTCOME);
         });
 
     for (const title of Object.keys(HOLD_CASES))
       it(`releases the resource that ${title} holds, but only if that resource is now forbidden`, () => {
         expect([observed.get(`lost hold ${title}`), observed.get(`kept hold ${title}`)]).to.deep.equal([true, false]);
       });
+  });
+
+  describe('after `write` is reduced to `consume` on some queues, and to `produce` on others', () => {
+    let observed: Map<string, unknown>;
+    before(async () => {
+      const rights: PackedPermission[] = [
+        ['consume', 'queue', 'kept:*'],
+        ['produce', 'queue', 'lost:*'],
+      ];
+      observed = await runRevocationCases((fixture) => fixture.grant('ann', rights), false);
+    });
+
+    const holding = ['queue.consume', 'queue.work', 'bullmq.work'];
+
+    for (const title of ['queue.dequeue', 'queue.take', ...holding])
+      it(`keeps a ${title} waiting with \`consume\`, and fails it with \`produce\``, () => {
+        expect(observed.get(`kept wait ${title}`)).to.deep.equal(UNDISTURBED_OUTCOME);
+        expect(observed.get(`lost wait ${title}`)).to.deep.equal(FORBIDDEN_OUTCOME);
+      });
+
+    for (const title of holding)
+      it(`keeps the job of ${title} in flight with \`consume\`, and returns it with \`produce\``, () => {
+        expect([observed.get(`kept hold ${title}`), observed.get(`lost hold ${title}`)]).to.deep.equal([false, true]);
+      });
+
+    it('ends a job event listener, which needs `read`', () => {
+      for (const side of ['kept', 'lost'])
+        expect(observed.get(`${side} wait a job event listener`)).to.deep.equal(FORBIDDEN_OUTCOME);
+    });
   });
 
   describe('after the user is removed and recreated', () => {
@@ -259,6 +288,30 @@ describe('revocation of a user, permission or secret', () => {
       await cluster.advance(1200);
       expect(signals.map(({ reason }) => reason?.code)).to.deep.equal([code]);
     });
+
+  it("keeps a worker's job if `write` is reduced to `consume`, and returns it if that becomes `produce`", async () => {
+    const jobs = fixture.other.queue('jobs');
+    await cluster.result(jobs.produceMany([1, 2]));
+    const runs: { readonly signal: AbortSignal; readonly finish: (result: undefined) => void }[] = [];
+    const handler = (_: unknown, { signal }: Task) => new Promise((finish) => runs.push({ signal, finish }));
+    const worker = trackCall(ann.queue('jobs').work(handler, { concurrency: 1, signals: false, onFailure() {} }));
+    await cluster.advance(1500);
+
+    await fixture.grant('ann', [['consume', 'queue', 'jobs']]);
+    await cluster.advance(3000);
+    expect(runs.map(({ signal }) => signal.aborted)).to.deep.equal([false]);
+    runs[0]?.finish(undefined);
+    await cluster.advance(1500);
+    expect(await cluster.result(jobs.counts())).to.include({ ready: 0, taken: 1 });
+    expect(worker.state).to.equal('waiting');
+
+    await fixture.grant('ann', [['produce', 'queue', 'jobs']]);
+    await cluster.advance(3000);
+    expect(runs[1]?.signal.reason).to.include({ code: 'FORBIDDEN' });
+    const [returned, ...others] = await cluster.result(jobs.peek());
+    expect(returned).to.include({ body: 2, state: 'ready', failures: 0 });
+    expect(others).to.deep.equal([]);
+  });
 
   it('does not close a session that a removed user opens after being recreated', async () => {
     await cluster.result(ann.queue('jobs').enqueue(1));

@@ -184,7 +184,13 @@ const CHECKS_BY_WORKLOAD: Readonly<Record<FeatureName, readonly string[]>> = {
     'leader whose client has closed',
   ],
   'large-jobs': ['delivered body in chunks', 'read body in chunks', 'read result in chunks'],
-  users: ['permitted request', 'request after a revocation', 'message for a waiting user'],
+  users: [
+    ...['read', 'write', 'produce', 'consume', 'monitor'].flatMap((verb) => [
+      `${verb} with permission`,
+      `${verb} after a revocation`,
+    ]),
+    'message for a waiting user',
+  ],
   backups: ['restored backup', 'fencing token from before a restore'],
   retries: [
     'fixed backoff',

@@ -6,7 +6,7 @@ import type { Node } from '../../../../node/process/server/node.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
 import { decode } from '../../../../protocol/encoding/codec.js';
 import type { ClientIdentity } from '../../../../protocol/platform/env.js';
-import type { Permission } from '../../../../protocol/schema/primitives/permissions.js';
+import type { NameLevel, Permission } from '../../../../protocol/schema/primitives/permissions.js';
 import { COORDINATION_GROUP } from '../../../../protocol/schema/routing.js';
 import { packPermissions, unpackPermissions } from '../../../../protocol/schema/services/users.js';
 import { hashSecret } from '../../../../protocol/secrets/secret.js';
@@ -27,7 +27,21 @@ const RESOURCES: readonly [Resource, ...Resource[]] = [
  * Permission for the queue on which users wait with blocking dequeues. The queue is mostly empty, because only the
  * operator enqueues to it, once after each permission change.
  */
-const INBOX_PERMISSION: Permission = { level: 'write', kind: 'queue', names: 'inbox' };
+const INBOX_PERMISSION: Permission = { level: 'consume', kind: 'queue', names: 'inbox' };
+const MONITOR_PERMISSION: Permission = { level: 'monitor', kind: '', names: '' };
+/** The levels that a user can have on one queue or key. A repeated entry is more likely. */
+const QUEUE_GRANTS: readonly [NameLevel[], ...NameLevel[][]] = [
+  [],
+  ['read'],
+  ['write'],
+  ['write'],
+  ['produce'],
+  ['consume'],
+  ['produce', 'consume'],
+  ['read', 'produce', 'consume'],
+];
+const KEY_GRANTS: typeof QUEUE_GRANTS = [[], ['read'], ['write'], ['write']];
+const MONITORING_CHANCE = 0.1;
 const BLOCKING_DEQUEUE_CHANCE = 0.05;
 const DEQUEUE_WAIT_MS = 3000;
 const PERMISSION_CHANGE_CHANCE = 0.03;
@@ -85,11 +99,16 @@ export class UserWorkload implements ClientWorkload {
     if (this.#operator !== undefined && dice.happens(PERMISSION_CHANGE_CHANCE))
       return this.#changePermissions(this.#operator);
     if (dice.happens(BLOCKING_DEQUEUE_CHANCE)) return this.#attemptAccess(client, INBOX_PERMISSION);
-    return this.#attemptAccess(client, { ...dice.pick(RESOURCES), level: dice.pick(['read', 'write']) });
+    if (dice.happens(MONITORING_CHANCE)) return this.#attemptAccess(client, MONITOR_PERMISSION);
+    const resource = dice.pick(RESOURCES);
+    const level = dice.pick<NameLevel>(
+      resource.kind === 'queue' ? ['read', 'write', 'produce', 'produce'] : ['read', 'write'],
+    );
+    return this.#attemptAccess(client, { ...resource, level });
   }
 
   runWithLongTimeout(client: Cluster): Promise<unknown> {
-    return this.#attemptAccess(client, { ...RESOURCES[0], level: 'write' }, LONG_TIMEOUT_MS);
+    return this.#attemptAccess(client, { ...RESOURCES[0], level: 'produce' }, LONG_TIMEOUT_MS);
   }
 
   probe(client: Cluster, timeout_ms: number): Promise<string> {
@@ -118,7 +137,9 @@ export class UserWorkload implements ClientWorkload {
     }
     for (const attempt of this.#attempts) {
       if (checkAccessAttempt(grants.get(attempt.user) ?? [], attempt))
-        context.recordCoverage(attempt.code === 'ok' ? 'permitted request' : 'request after a revocation');
+        context.recordCoverage(
+          `${attempt.required.level} ${attempt.code === 'ok' ? 'with permission' : 'after a revocation'}`,
+        );
       if (attempt.appliedIndexAtSend) context.recordCoverage('message for a waiting user');
     }
   }
@@ -143,8 +164,9 @@ export class UserWorkload implements ClientWorkload {
   async #grant(operator: Cluster, user: string, timeout_ms?: number): Promise<string> {
     const { dice } = this.#context;
     const drawPermissions = (resource: Resource): Permission[] =>
-      dice.happens(0.2) ? [] : [{ ...resource, level: dice.pick(['read', 'write', 'write']) }];
-    const rights = packPermissions([...RESOURCES, INBOX_PERMISSION].flatMap(drawPermissions));
+      dice.pick(resource.kind === 'queue' ? QUEUE_GRANTS : KEY_GRANTS).map((level) => ({ ...resource, level }));
+    const monitoring = dice.happens(0.5) ? [MONITOR_PERMISSION] : [];
+    const rights = packPermissions([...[...RESOURCES, INBOX_PERMISSION].flatMap(drawPermissions), ...monitoring]);
     const { code } = await this.#context.call(
       operator,
       `permit ${user} ${rights.join(' ')}`,
@@ -222,8 +244,12 @@ function accessResource(
   value: number,
   options: { readonly timeout_ms: number },
 ): Promise<unknown> {
-  if (kind === 'queue')
-    return level === 'read' ? client.queue(names).size(options) : client.queue(names).enqueue(value, options);
+  if (level === 'monitor') return client.read('shard.map', [], options);
+  if (kind === 'queue') {
+    const queue = client.queue(names);
+    if (level === 'produce') return queue.enqueue(value, options);
+    return level === 'read' ? queue.peek({ ...options, n: 1 }) : queue.resume(options);
+  }
   const cache = client.cache();
   return level === 'read' ? cache.get(names, options) : cache.set(names, value, { ...options, durability: 'quorum' });
 }
