@@ -4,6 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster, NodeState } from '../../protocol/client/index.js';
 import { LatencyHistogram } from '../../tui/tools/bench/measurement/histogram.js';
 import { TestCluster } from '../support/processes/cluster.js';
+import { createUser } from '../support/processes/test-certificate.js';
 import { formatCount, formatMib, formatSeconds, MIB, runConcurrently } from './measurements.js';
 import { PeakUsage } from './peak-usage.js';
 import { waitUntilCaughtUp } from './ready.js';
@@ -29,19 +30,41 @@ const RESTART_INTERVAL_MS = 3000;
 /** Only detects a hang. A node that shares two busy cores with its peers needs about 30 s to catch up. */
 const CATCH_UP_TIMEOUT_MS = 120_000;
 
-/** The calls that make up the load. `n` is different for each call. */
-const LOAD_CALLS: Readonly<
-  Record<string, (client: Cluster, n: number, config: RollingRestartConfig) => Promise<unknown>>
-> = {
-  enqueue: (client, n) => client.queue().enqueue(n),
-  dequeue: (client) => client.queue().dequeue(),
-  lock: async (client, n) => (await client.lock(`lock-${n % 9}`).acquire()).release(),
-  'cache, read': (client, n) => client.cache().get(`key-${(n * 7919) % 10_000}`),
-  'cache, write': (client, n) => client.cache().set(`key-${(n * 7907) % 10_000}`, n),
-  'cache, write in memory': (client, n) =>
-    client.cache().set(`key-${(n * 7901) % 10_000}`, n, { durability: 'memory' }),
-  'file, put': (client, n) => client.files.put(`new/${n % 100}`, Buffer.from(`${n}`)),
-  'file, get': (client, n, { files }) => buffer(client.files.get(`some/${n % Math.min(files, 100)}`)),
+interface LoadCall {
+  /** The only permission of the user who makes the call. */
+  readonly permission: string;
+  /** `n` is different for each call. */
+  call(client: Cluster, n: number, config: RollingRestartConfig): Promise<unknown>;
+}
+
+/** The calls that make up the load. */
+const LOAD_CALLS: Readonly<Record<string, LoadCall>> = {
+  enqueue: { permission: 'produce queue=default', call: (client, n) => client.queue().enqueue(n) },
+  dequeue: { permission: 'consume queue=default', call: (client) => client.queue().dequeue() },
+  lock: {
+    permission: 'write lock=lock-*',
+    call: async (client, n) => (await client.lock(`lock-${n % 9}`).acquire()).release(),
+  },
+  'cache, read': {
+    permission: 'read key=key-*',
+    call: (client, n) => client.cache().get(`key-${(n * 7919) % 10_000}`),
+  },
+  'cache, write': {
+    permission: 'write key=key-*',
+    call: (client, n) => client.cache().set(`key-${(n * 7907) % 10_000}`, n),
+  },
+  'cache, write in memory': {
+    permission: 'write key=key-*',
+    call: (client, n) => client.cache().set(`key-${(n * 7901) % 10_000}`, n, { durability: 'memory' }),
+  },
+  'file, put': {
+    permission: 'write file=new/*',
+    call: (client, n) => client.files.put(`new/${n % 100}`, Buffer.from(`${n}`)),
+  },
+  'file, get': {
+    permission: 'read file=some/*',
+    call: (client, n, { files }) => buffer(client.files.get(`some/${n % Math.min(files, 100)}`)),
+  },
 };
 
 export async function runRollingRestart(
@@ -51,14 +74,21 @@ export async function runRollingRestart(
   const flags = ['--segment-bytes', `${16 * MIB}`];
   await using cluster = await TestCluster.make({ secured: true, election_ms: null, shards: 32, flags });
   await cluster.start();
-  const client = await cluster.client({ timeout_ms: 30_000 });
   const operator = await cluster.operator();
   await fillCluster(operator, config, report);
+  const logIn = async (user: string, permission: string) =>
+    cluster.client({ secret: await createUser(operator, user, permission) });
+  const monitor = await logIn('monitor', 'monitor');
+  const callers = await Promise.all(
+    Object.entries(LOAD_CALLS).map(async ([name, { permission, call }], i) => ({
+      name,
+      call,
+      client: await logIn(`caller${i}`, permission),
+    })),
+  );
   using memory = PeakUsage.ofMemory(cluster);
   // `async` turns a call that throws, after a failure has closed the client, into a rejection that does not hide it.
-  const loads = Object.entries(LOAD_CALLS).map(
-    ([name, call]) => new RepeatedCall(name, async (n) => call(client, n, config)),
-  );
+  const loads = callers.map(({ name, call, client }) => new RepeatedCall(name, async (n) => call(client, n, config)));
   await sleep(RESTART_INTERVAL_MS);
   for (let round = 0; round < config.rounds; round++)
     for (const node of cluster.nodes.values()) {
@@ -67,7 +97,7 @@ export async function runRollingRestart(
       const stoppedAt = performance.now();
       const duringStop = takeSlowestCall(loads);
       await node.start();
-      await waitUntilCaughtUp(operator, node.id, CATCH_UP_TIMEOUT_MS);
+      await waitUntilCaughtUp(monitor, node.id, CATCH_UP_TIMEOUT_MS);
       const readyAt = performance.now();
       const duringStart = takeSlowestCall(loads);
       await sleep(RESTART_INTERVAL_MS);

@@ -15,6 +15,11 @@ const findCommand = (program: string) =>
 export const SUITE_COMMAND = findCommand('mocha');
 export const DRILL_COMMAND = findCommand('concord');
 
+/** Returns the permissions that the README grants to one of the shop's users. */
+export const permissionsOf = (user: string): string =>
+  new RegExp(`^concord user ${user} (.*)`, 'm').exec(README)?.[1]?.replaceAll("'", '') ??
+  expect.fail(`configs/README.md does not create the user ${user}`);
+
 export class ShopProject implements Disposable {
   readonly #directory = mkdtempDisposableSync(join(tmpdir(), 'concord-shop-'));
   readonly #bin = join(this.#directory.path, 'node_modules/.bin');
@@ -28,19 +33,19 @@ export class ShopProject implements Disposable {
     symlinkSync(join(projectRoot(), 'node_modules/.bin/mocha'), join(this.#bin, 'mocha'));
   }
 
-  /** Replaces `original`, which must occur exactly once in shop.mjs. */
-  edit(original: string, replacement: string): void {
-    const path = join(this.#directory.path, 'configs/shop/shop.mjs');
+  /** Replaces `original`, which must occur exactly once in the file. */
+  edit(original: string, replacement: string, file = 'shop.mjs'): void {
+    const path = join(this.#directory.path, 'configs/shop', file);
     const parts = readFileSync(path, 'utf8').split(original);
-    expect(parts.length - 1, `occurrences of \`${original}\` in shop.mjs`).to.equal(1);
+    expect(parts.length - 1, `occurrences of \`${original}\` in ${file}`).to.equal(1);
     writeFileSync(path, parts.join(replacement));
   }
 
   /** Resolves with the command's exit code, and its standard output followed by its standard error. */
-  run(command: string): Promise<{ code: number | null; output: string }> {
+  run(command: string, variables: NodeJS.ProcessEnv = {}): Promise<{ code: number | null; output: string }> {
     // PATH replaces npx, which would download a package if a program were missing.
     const PATH = [this.#bin, dirname(process.execPath), process.env['PATH']].join(delimiter);
-    const options = { cwd: this.#directory.path, env: { ...process.env, PATH } };
+    const options = { cwd: this.#directory.path, env: { ...process.env, ...variables, PATH } };
     return new Promise((resolve) => {
       const child = execFile('sh', ['-c', command.replace(/^npx /, '')], options, (_error, stdout, stderr) =>
         resolve({ code: child.exitCode, output: stripVTControlCharacters(stdout + stderr) }),
