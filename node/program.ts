@@ -5,6 +5,7 @@ import { fitBufferLimits } from '../protocol/config/buffer-limits.js';
 import { logCacheBytesFor, memoryNeededFor } from '../protocol/config/memory-settings.js';
 import { ConcordError } from '../protocol/errors.js';
 import { lockDirectory } from '../protocol/platform/directory-lock.js';
+import type { Network } from '../protocol/platform/env.js';
 import { probePort } from '../protocol/platform/probe-port.js';
 import { realEnv } from '../protocol/platform/real-env.js';
 import type { NodeState } from '../protocol/schema/node-state.js';
@@ -207,6 +208,7 @@ async function main(args: readonly string[]): Promise<void> {
     }
     const tls = credentials && (await setUpTls(credentials));
     let env = createRealEnvironment(tls);
+    if (config.owner_only) env = { ...env, network: (await restrictToOwner(config.listen, log)) ?? env.network };
     if (config.rejoin) {
       config = await (await import('./process/startup/rejoin.js')).resolveRejoin(env, config);
       if (config.id !== resolved.config.id) log.event('replacement id', { id: config.id });
@@ -294,6 +296,19 @@ async function main(args: readonly string[]): Promise<void> {
     }
   };
   lockDirectory(config.data, 'node').then(onLockResult).catch(fail);
+}
+
+/** Returns null if this system cannot identify accounts. Refusing them all would also lock out the owner. */
+async function restrictToOwner(listen: string, log: NodeLog): Promise<Network | null> {
+  const { OwnerOnlyNetwork, findAccountCheckObstacle } = await import('./process/startup/owner-only-network.js');
+  const uid = process.platform === 'linux' ? process.geteuid?.() : undefined;
+  if (uid === undefined) return null;
+  const reason = await findAccountCheckObstacle(listen, uid).catch((error: Error) => {
+    throw portError(listen, error);
+  });
+  if (reason === null) return new OwnerOnlyNetwork(uid);
+  log.event('open to all accounts', { reason });
+  return null;
 }
 
 /** A failure to build the state only costs the terminal a report, so it must not stop the node. */

@@ -448,6 +448,8 @@ export function toErrorDetails(value: unknown): ErrorDetails {
   return isMap ? (value as ErrorDetails) : {};
 }
 
+const OTHER_ACCOUNT_HINT =
+  'A local cluster has no secrets. Connect as its owner, or use a shared node or your own local cluster.';
 const QUORUM_HINT =
   'Start or resume the missing nodes, or repair the network between the nodes. If a majority is permanently lost, restore the cluster from a backup.';
 
@@ -500,6 +502,7 @@ export class ConcordError extends Error {
 
   /** The recommended next step for the application. */
   get hint(): string {
+    if (this.code === 'LOGIN_FAILED' && this.details['cause'] === 'account') return OTHER_ACCOUNT_HINT;
     if (this.details['quorum'] !== undefined)
       return this.definite ? QUORUM_HINT : `${QUORUM_HINT} ${CODES.TIMEOUT.hint}`;
     if (this.definite && this.details['reason'] === 'TOO_MANY_CONNECTIONS') return CODES.TOO_MANY_CONNECTIONS.hint;

@@ -34,6 +34,7 @@ export type NodeEvent =
   | 'member no longer slow'
   | 'member slow'
   | 'obsolete state discarded'
+  | 'open to all accounts'
   | 'peer down'
   | 'peer refused'
   | 'peer unreachable'

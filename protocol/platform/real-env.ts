@@ -99,18 +99,20 @@ export function realNetwork(): Network {
       return wrapSocket(socket, address);
     },
     listen(address, accept, done) {
-      const onAccept = (accepted: net.Socket) => {
-        let handlers: SocketHandlers | null = null;
-        const socket = reopenWithOptions(
-          accepted,
-          sharedReadOptions(() => handlers),
-        );
-        handlers = accept(wrapSocket(socket, remoteAddressOf(socket)));
-        forwardSocketEvents(socket, handlers);
-      };
-      listenAt(address, onAccept, done);
+      listenAt(address, (accepted) => adoptSocket(accepted, accept), done);
     },
   };
+}
+
+/** Passes a plain TCP socket from `listenAt` to `accept`, with its current remote address, and starts to read it. */
+export function adoptSocket(accepted: net.Socket, accept: (socket: Socket) => SocketHandlers): void {
+  let handlers: SocketHandlers | null = null;
+  const socket = reopenWithOptions(
+    accepted,
+    sharedReadOptions(() => handlers),
+  );
+  handlers = accept(wrapSocket(socket, remoteAddressOf(socket)));
+  forwardSocketEvents(socket, handlers);
 }
 
 /** Listens on `address`. Accepted sockets are paused, so no data has been read from them. */

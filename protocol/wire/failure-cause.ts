@@ -17,6 +17,13 @@ export function classifyRejection({ code, details }: ConcordError): FailureCause
   return REJECTION_CAUSES[code] ?? (details['cause'] === 'mtu' ? 'mtu' : 'rejected');
 }
 
+/** The details of the LOGIN_FAILED with which a local cluster refuses an account other than its owner's. */
+export const OTHER_ACCOUNT_DETAILS = { cause: 'account' } as const;
+
+export function isOtherAccountRefusal(error: ConcordError | null | undefined): boolean {
+  return error?.code === 'LOGIN_FAILED' && error.details['cause'] === OTHER_ACCOUNT_DETAILS.cause;
+}
+
 /** Why a node's certificate was rejected: it is not from the secret's CA, names another cluster, or does not verify. */
 export type CertificateProblem = 'foreign_ca' | 'foreign_name' | 'invalid';
 

@@ -210,7 +210,7 @@ export class NodeProcess {
     if (http !== null) args.push('--http', http);
     if (zone !== '') args.push('--zone', zone);
     if (this.#options.skippedTimeFile) args.push('--skipped-time-file', this.#options.skippedTimeFile);
-    args.push(...toSettingFlags(settings), ...FAULT_FLAGS[faults]);
+    args.push(...toSettingFlags(settings), ...FAULT_FLAGS[faults], '--owner-only');
     // Detached, so that Ctrl-C in a terminal does not reach the node. The node reports readiness on file descriptor 3,
     // and detects the supervisor's death when that pipe closes.
     const child = spawn(

@@ -6,6 +6,7 @@ import { parseAddress, toLocalAddress } from '../../protocol/platform/address.js
 import { realEnv } from '../../protocol/platform/real-env.js';
 import { shellQuotePath } from '../../protocol/util/shell-quote.js';
 import { dial } from '../../protocol/wire/connection.js';
+import { isOtherAccountRefusal } from '../../protocol/wire/failure-cause.js';
 import { type MessageOf, PROTOCOL_VERSION } from '../../protocol/wire/messages.js';
 import { tryOr } from '../platform/control-flow.js';
 import { readCommandLine } from './processes.js';
@@ -13,6 +14,7 @@ import { readCommandLine } from './processes.js';
 /** A listener that does not complete Concord's handshake in this time is treated as an unrelated process. */
 const HANDSHAKE_TIMEOUT_MS = 1000;
 const COMMAND_LENGTH_MAX = 200;
+const OTHER_ACCOUNT = Symbol('the node refuses this account');
 
 export const ANONYMOUS_HELLO: MessageOf<'hello'> = {
   kind: 'hello',
@@ -39,10 +41,14 @@ export interface PortOwner {
   /** The data directory of the local cluster that the listening process belongs to, if any. */
   readonly data: string | null;
   readonly address: string;
+  /** Present if the process is a node of another account's local cluster. */
+  readonly isOtherAccount?: true;
 }
 
 export async function findPortOwner(address: string): Promise<PortOwner> {
   const cluster = await probeClusterName(toLocalAddress(address));
+  if (cluster === OTHER_ACCOUNT)
+    return { address, pid: null, cluster: null, command: null, data: null, isOtherAccount: true };
   const pid = tryOr(() => findListenerPid(parseAddress(address).port), null);
   // Replace control characters, which the terminal that shows the command would otherwise interpret.
   const command = pid === null ? null : (readCommandLine(pid) ?? []).join(' ').replace(/\p{Cc}/gu, ' ');
@@ -54,7 +60,8 @@ export async function findPortOwner(address: string): Promise<PortOwner> {
   };
 }
 
-export function describePortOwner({ pid, command, cluster, data, address }: PortOwner): string {
+export function describePortOwner({ pid, command, cluster, data, address, isOtherAccount }: PortOwner): string {
+  if (isOtherAccount) return 'the local cluster of another account.';
   if (cluster === null) return command === null ? 'another process.' : `"${command}" (pid ${pid}).`;
   const name = cluster.split('#')[0];
   if (data === null) return `another cluster, ${name}. Connect to it with \`concord --connect ${address}\`.`;
@@ -63,7 +70,7 @@ export function describePortOwner({ pid, command, cluster, data, address }: Port
   return `another cluster, ${name}, with data in ${data}. ${commands}.`;
 }
 
-function probeClusterName(address: string): Promise<string | null> {
+function probeClusterName(address: string): Promise<string | typeof OTHER_ACCOUNT | null> {
   const env = realEnv();
   return new Promise((resolve) => {
     const connection = dial(env, address, ANONYMOUS_HELLO, {
@@ -72,9 +79,9 @@ function probeClusterName(address: string): Promise<string | null> {
         connection.destroy();
       },
       onMessage() {},
-      onClose() {
+      onClose(_, { error }) {
         timeout.cancel();
-        resolve(null);
+        resolve(isOtherAccountRefusal(error) ? OTHER_ACCOUNT : null);
       },
     });
     const timeout = env.scheduler.after(HANDSHAKE_TIMEOUT_MS, () => connection.destroy());

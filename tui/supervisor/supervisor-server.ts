@@ -54,7 +54,13 @@ export class SupervisorServer {
     rmSync(path, { force: true });
     await new Promise<void>((resolve, reject) => {
       this.#server.once('error', reject);
-      this.#server.listen(path, resolve);
+      // A data directory that the user has created can be open to other accounts. `listen` creates the file at once.
+      const umask = process.umask(0o077);
+      try {
+        this.#server.listen(path, resolve);
+      } finally {
+        process.umask(umask);
+      }
     });
   }
 

@@ -52,6 +52,8 @@ export interface NodeConfig extends SettingValues {
   readonly supervisor_fd: number | null;
   /** The file in which the nodes of a temporary cluster share its skipped time. Absent in any other cluster. */
   readonly skipped_time_file?: string;
+  /** Set for a local cluster's node, which accepts only the account that runs it, and root. Otherwise absent. */
+  readonly owner_only?: true;
 }
 
 export interface ResolvedConfig {
@@ -156,7 +158,12 @@ function combineSources(
   }
   const supervisor_fd = parseSupervisorFd(flags.get('keeper-fd'));
   const skipped_time_file = flags.get('skipped-time-file');
-  const config = { ...values, supervisor_fd, ...(skipped_time_file && { skipped_time_file }) } as NodeConfig;
+  const config = {
+    ...values,
+    supervisor_fd,
+    ...(skipped_time_file && { skipped_time_file }),
+    ...(flags.has('owner-only') && { owner_only: true }),
+  } as NodeConfig;
   const addConflict: ConflictReporter = (names, message) =>
     errors.add(
       message,
@@ -248,6 +255,7 @@ function readFlags(argv: readonly string[], version: string): ReadonlyMap<string
   program
     .option('--keeper-fd <fd>', "internal: file descriptor of the connection to the local cluster's supervisor")
     .option('--skipped-time-file <file>', 'internal: the file in which a temporary cluster records skipped time')
+    .option('--owner-only', "internal: on Linux, accept only the account of the local cluster's owner, and root")
     .addHelpText('after', HELP_FOOTER)
     .configureOutput({ writeErr: () => {} })
     .exitOverride((error) => {
@@ -363,6 +371,8 @@ function checkConflicts(config: NodeConfig, report: ConflictReporter): void {
       'from: cannot be combined with join: to restore the backup as a new cluster, remove join; to join an existing cluster, remove from',
     );
   else if (problem !== null) report(['peers', 'join'], `peers: ${problem}`);
+  if (config.owner_only && (cert !== '' || !isLoopback(config.listen)))
+    report(['listen', 'cert'], '--owner-only: needs a loopback address in listen, and cannot be combined with cert');
   if (config.http === config.listen) report(['http', 'listen'], 'http: must use a different port than listen');
   for (const [names, message] of findNumericConflicts(config)) report(names, message);
   if (files.length === 1 || files.length === 2)

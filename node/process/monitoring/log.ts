@@ -48,6 +48,7 @@ const WARNING_EVENTS: ReadonlySet<NodeEvent> = new Set([
   'http server failed',
   'member slow',
   'obsolete state discarded',
+  'open to all accounts',
   'peer down',
   'peer refused',
   'peer unreachable',

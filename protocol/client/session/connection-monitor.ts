@@ -2,11 +2,13 @@
  * Derives the connection state of an application's client from its links, and passes outages and refusals to the
  * long-running calls.
  */
+
 import { ConcordError } from '../../errors.js';
 import { CallbackTimer, UNSET_SLOT } from '../../platform/timer-heap.js';
 import { allGroupNames, COORDINATION_GROUP } from '../../schema/routing.js';
 import { SecretStore } from '../../secrets/secret-store.js';
 import type { CloseReason } from '../../wire/connection.js';
+import { isOtherAccountRefusal } from '../../wire/failure-cause.js';
 import type { Link } from '../links/link.js';
 import { callListener } from './callbacks.js';
 import type { ClientService, ClusterConnection } from './connection.js';
@@ -98,6 +100,7 @@ export class ConnectionMonitor implements ClientService {
       new ConcordError(code, `${address} refuses this client (${message}); ${advice}`, { details: { address } });
     const restoreAdvice = 'if the cluster was restored from a backup, restart the application';
     if (error?.code === 'WRONG_CLUSTER') return create('WRONG_CLUSTER', restoreAdvice);
+    if (isOtherAccountRefusal(error)) return error ?? undefined;
     // A `secret` function can still return the next secret, for example when its file is updated after the cluster.
     const source = this.#connection.links.identity?.source;
     if (source instanceof SecretStore && source.isReloadable && !this.#isUserRemoved) return undefined;

@@ -12,6 +12,7 @@ import { type ArgumentOf, OPERATIONS, type OperationName, type ResultOf } from '
 import { COORDINATION_GROUP, type RequestDestination } from '../../schema/routing.js';
 import type { BudgetVisitor } from '../../util/budget-visitor.js';
 import type { CloseReason } from '../../wire/connection.js';
+import { isOtherAccountRefusal } from '../../wire/failure-cause.js';
 import type { KeepaliveThread } from '../keepalive/renewer.js';
 import type { Link, PushMessage } from '../links/link.js';
 import type { LinkPool, LinkPoolOptions, LinksWatcher } from '../links/links.js';
@@ -398,7 +399,9 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
       for (const service of this.#services) service.onUserRemoved?.(reason.error);
     }
     const failureCodes = this.links.all.map((link) => link.lastFailure?.error?.code);
-    if (failureCodes.every((code) => code !== undefined && FATAL_CONNECT_CODES.has(code)))
+    const areAllFatal = failureCodes.every((code) => code !== undefined && FATAL_CONNECT_CODES.has(code));
+    // All nodes of a local cluster have one owner, so a node that is down would refuse this account too.
+    if (areAllFatal || isOtherAccountRefusal(reason.error))
       this.#connecting?.reject(reason.error ?? new ConcordError('UNREACHABLE', reason.message));
   }
 

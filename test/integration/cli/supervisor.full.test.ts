@@ -3,12 +3,13 @@
  * is killed.
  */
 import { spawn } from 'node:child_process';
-import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import type { ConcordError } from '../../../protocol/errors.js';
 import { IPC_VERSION } from '../../../tui/supervisor/ipc.js';
+import { chooseSocketPath } from '../../../tui/supervisor/socket-path.js';
 import {
   ALL_RUNNING,
   expectRejection,
@@ -60,8 +61,20 @@ describe('local cluster supervisor', () => {
         cluster: 'test',
         peers: `n1=${n1},n2=${n2},n3=${n3}`,
         'keeper-fd': '3',
+        'owner-only': true,
         threads: '8',
       });
+    });
+
+    it('keeps its socket private in a data directory that other accounts can write to', async () => {
+      const umask = process.umask(0);
+      try {
+        mkdirSync(cluster.data);
+        await cluster.up();
+      } finally {
+        process.umask(umask);
+      }
+      expect(statSync(chooseSocketPath(cluster.data)).mode & 0o077).to.equal(0);
     });
 
     for (const [faults, flags] of [

@@ -17,6 +17,7 @@ const { values } = parseArgs({
     // The supervisor passes this flag even for a temporary cluster that has no configuration file.
     'cache-flush-ms': { type: 'string' },
     'skipped-time-file': { type: 'string' },
+    'owner-only': { type: 'boolean' },
   },
 });
 

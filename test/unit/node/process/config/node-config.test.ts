@@ -47,6 +47,14 @@ describe('node configuration', () => {
     expect(shardsOf(9, '4')).to.equal(4);
   });
 
+  it("restricts only a local cluster's node to its owner, and only on loopback without a certificate", () => {
+    const read = (flags: object) =>
+      readConfig([...Object.entries(flags).flatMap(([name, value]) => [`--${name}`, value]), '--owner-only'], '1.2.3');
+    expect([readFromFlags(REQUIRED_FLAGS).owner_only, read(REQUIRED_FLAGS).owner_only]).to.eql([undefined, true]);
+    for (const flags of [TLS_FLAGS, { listen: '10.0.0.1:7101', insecure: 'true' }])
+      expect(() => read({ ...REQUIRED_FLAGS, ...flags })).to.throw('--owner-only: needs a loopback address');
+  });
+
   it('takes an optional value after the flag of a boolean setting', () => {
     const required = Object.entries(REQUIRED_FLAGS).flatMap(([name, value]) => [`--${name}`, value]);
     const read = (...flags: string[]) => readConfig([...flags, ...required], '1.2.3');
