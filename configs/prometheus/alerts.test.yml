@@ -40,6 +40,27 @@ tests:
           - { labels: '{cluster="a", of="queue_fullest_bytes", queue="mail"}', value: 1 }
           - { labels: '{cluster="b", of="queue_fullest_bytes"}', value: 1 }
 
+  - name: a queue whose oldest job keeps ageing raises one alert, and one that is young or catching up raises none
+    interval: 1m
+    input_series:
+      - { series: 'concord_queue_oldest_message_seconds{job="concord", cluster="a", node="n1", instance="a1", queue="mail"}', values: "0+60x30" }
+      - { series: 'concord_queue_oldest_message_seconds{job="concord", cluster="a", node="n1", instance="a1", queue="catching-up"}', values: "3000-30x30" }
+      - { series: 'concord_queue_oldest_message_seconds{job="concord", cluster="a", node="n1", instance="a1", queue="young"}', values: "0+10x30" }
+      - { series: 'concord_queue_oldest_seconds{job="concord", cluster="a", node="n1", instance="a1"}', values: "3000+60x30" }
+      # Cluster b publishes no queue names, and the leader of its shard changes.
+      - { series: 'concord_queue_oldest_seconds{job="concord", cluster="b", node="n1", instance="b1"}', values: "1000+60x21 0x8" }
+      - { series: 'concord_queue_oldest_seconds{job="concord", cluster="b", node="n2", instance="b2"}', values: "0x21 2320+60x8" }
+      - { series: 'concord_queue_oldest_seconds{job="concord", cluster="c", node="n1", instance="c1"}', values: "3000-30x30" }
+      # A full disk stops deliveries, and has its own alert.
+      - { series: 'concord_queue_oldest_seconds{job="concord", cluster="d", node="n1", instance="d1"}', values: "0+60x30" }
+      - { series: 'concord_disk_space{job="concord", cluster="d", node="n1", instance="d1", state="ok"}', values: "0x30" }
+    promql_expr_test:
+      - expr: 'count by (cluster, queue) (ALERTS{alertname="ConcordQueueFallingBehind", alertstate="firing"})'
+        eval_time: 25m
+        exp_samples:
+          - { labels: '{cluster="a", queue="mail"}', value: 1 }
+          - { labels: '{cluster="b"}', value: 1 }
+
   - name: lost files and files with one copy each raise one alert
     interval: 1m
     input_series:

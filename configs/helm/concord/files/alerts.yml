@@ -234,6 +234,26 @@ groups:
             queues and concord dead to see the reasons. After fixing the workers, use concord redrive to retry the
             messages, or concord purge to delete them.
 
+      # A backlog that workers are catching up on gets younger. The queue is named if the nodes publish per-queue metrics.
+      - alert: ConcordQueueFallingBehind
+        expr: >-
+          (
+            max by (cluster, queue) (concord_queue_oldest_message_seconds{job="concord"}) > 900
+            > max by (cluster, queue) (concord_queue_oldest_message_seconds{job="concord"} offset 10m)
+            or on (cluster)
+            max by (cluster) (concord_queue_oldest_seconds{job="concord"}) > 900
+            > max by (cluster) (concord_queue_oldest_seconds{job="concord"} offset 10m)
+          )
+          unless on (cluster) ALERTS{alertname="ConcordDiskFull", alertstate="firing"}
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The oldest ready job of {{ with $labels.queue }}queue {{ . }}{{ else }}a queue{{ end }} in {{ $labels.cluster }} has waited for {{ $value | humanizeDuration }}"
+          description: >-
+            The queue is paused, or its workers are missing or too slow, so its backlog can fill the disks. Run concord
+            queues to see each queue's oldest job and stored bytes, and concord why QUEUE for the cause. If jobs are
+            meant to wait for longer than 15 minutes, raise both thresholds of this rule.
+
       # Excludes limits that are reached in normal operation: logs, caches and checkpoints free space automatically,
       # senders apply backpressure, and history is dropped. Queues are named if the nodes publish per-queue metrics.
       - alert: ConcordNearLimit
