@@ -5,6 +5,26 @@ import type { WaitInterval } from './latency-breakdown.js';
 import type { LineChangeCause, LineState } from './services/cache.js';
 import type { LockMode } from './services/locks.js';
 
+/** The approximate size of the data in a node's replicas, in bytes. */
+export interface StoredData {
+  /** The size of all queues. */
+  readonly queue_bytes: number;
+  /** The size of all cache keys with their values. */
+  readonly key_bytes: number;
+  /** The size of the contents of all file versions. */
+  readonly file_bytes: number;
+  /** Up to three queues that store the most, largest first. */
+  readonly largest_queues: readonly QueueSize[];
+}
+
+/** How much one queue stores. */
+export interface QueueSize {
+  /** The name of the queue. */
+  readonly name: string;
+  /** The approximate size of the queue's jobs, results and events on one replica, in bytes. */
+  readonly bytes: number;
+}
+
 /** The state of one node's replica of a Raft group. */
 export interface GroupState {
   /** The replica's Raft role. A `precandidate` is in the pre-vote phase. A `learner` replicates but does not vote. */
@@ -707,6 +727,8 @@ export interface NodeState {
   readonly space: 'ok' | 'low' | 'full';
   /** The new data for which the node has no disk space. Absent if there is none, and in releases up to 0.7.0. */
   readonly refused?: readonly ('jobs' | 'keys' | 'files')[];
+  /** What fills the node's disk. Absent while `space` is `ok`, and in releases up to 0.10.0. */
+  readonly stored?: StoredData;
   /** Absent while all disks have space, and in releases up to 0.4.0. */
   readonly pressure?: PressureStatus;
   /** The overdue write if the node's disk is stalled; otherwise null. Absent in releases up to 0.3.0. */

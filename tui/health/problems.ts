@@ -21,6 +21,7 @@ import {
 } from './link-problems.js';
 import { describeRisk } from './risk.js';
 import { snapshotProblems } from './snapshot-problems.js';
+import { describeStoredData } from './stored-data-text.js';
 
 export interface ProblemContext {
   readonly status: ClusterStatus;
@@ -79,14 +80,20 @@ const RENDERERS: { readonly [K in ConditionKind]: Renderer<K> | null } = {
     description: `the disk of ${node} is stalled: a write to ${stall.file} has not finished for ${formatAge(stall.since_ms)}`,
     remedy: `check the disk of ${node} and the kernel log of its machine, and stop no other node: ${node} resumes automatically when the write finishes`,
   }),
-  'disk-full': ({ node }) => ({ description: `the disk of ${node} is full`, remedy: DISK_SPACE_REMEDY }),
-  'disk-low': ({ node, refused }) =>
+  'disk-full': ({ node }, { status }) => ({
+    description: `the disk of ${node} is full${describeStoredData(memberOf(status, node))}`,
+    remedy: DISK_SPACE_REMEDY,
+  }),
+  'disk-low': ({ node, refused }, { status }) =>
     refused?.includes('jobs') === false
       ? {
-          description: `the disk of ${node} is nearly full, so the node refuses new ${refused.join(' and ')}; queues and locks keep working`,
+          description: `the disk of ${node} is nearly full, so the node refuses new ${refused.join(' and ')}; queues and locks keep working${describeStoredData(memberOf(status, node))}`,
           remedy: advice`delete keys or files or purge jobs, and run ${suggest('compact --purge')}; write cached data as evictable keys; or add disk space`,
         }
-      : { description: `the disk of ${node} is nearly full, so the node refuses new data`, remedy: DISK_SPACE_REMEDY },
+      : {
+          description: `the disk of ${node} is nearly full, so the node refuses new data${describeStoredData(memberOf(status, node))}`,
+          remedy: DISK_SPACE_REMEDY,
+        },
   'history-dropped': ({ node, count }) => ({
     description: `${node} has dropped job history so that jobs can finish (completed jobs, events and logs: ${count})`,
     remedy: 'retain fewer finished jobs with the queue settings `keep-completed` and `keep-dead`, or add disk space',

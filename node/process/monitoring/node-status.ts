@@ -40,6 +40,7 @@ import type { NodeOptions } from '../config/node-options.js';
 import type { DiskWatchdog } from './disk-watchdog.js';
 import { findConnectionWarnings, findLimitWarnings } from './limit-usage.js';
 import { reportLoads } from './load-report.js';
+import { storedDataField } from './stored-data.js';
 
 /** The node's status lists at most this many queues, and names at most `LISTED_WORKERS_MAX` workers for each. */
 const LISTED_QUEUES_MAX = 8;
@@ -166,6 +167,7 @@ export function buildNodeState(sources: StatusSources): NodeState {
     clients: network.clients.applicationCount,
     space: sources.diskGuard.spaceStatus,
     ...(sources.diskGuard.refusedData.length > 0 && { refused: sources.diskGuard.refusedData }),
+    ...(sources.diskGuard.spaceStatus !== 'ok' && storedDataField(groups, sources.files, now)),
     ...(pressure && { pressure }),
     stall: sources.diskWatchdog.stall,
     bytes: { log: log.usedBytes(), base: stateStorage.store.bytes() },

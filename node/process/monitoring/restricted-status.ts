@@ -28,6 +28,7 @@ const FIELD_RULES: { readonly [K in keyof Required<NodeState>]: FieldRule<NodeSt
   clients: 'keep',
   space: 'keep',
   refused: 'keep',
+  stored: 'keep',
   pressure: 'keep',
   stall: 'keep',
   bytes: 'keep',

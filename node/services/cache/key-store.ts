@@ -18,6 +18,8 @@ const COMPACTION_SPAN_RATIO = 4;
 /** A shorter range of positions is not compacted. To compact, each write re-appends the oldest values. */
 const COMPACTION_SPAN_MIN = 4096;
 const COMPACTION_MOVES_PER_WRITE = 2;
+/** The approximate disk space of a key's rows, apart from its message in the value store. */
+const KEY_ROWS_BYTES = 100;
 
 /** Key versions above this are renumbered, which leaves room for owning caches to increment them locally. */
 export const VERSION_MAX = 2 ** 52;
@@ -85,6 +87,11 @@ export class KeyStore {
 
   get bytes(): number {
     return this.#values.bytes;
+  }
+
+  /** Estimates the disk space of all keys and values. */
+  get storedBytes(): number {
+    return this.bytes + this.size * KEY_ROWS_BYTES;
   }
 
   find(key: string): KeyRow | undefined {

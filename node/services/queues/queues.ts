@@ -3,7 +3,7 @@
 import type { FieldsOf } from '../../../protocol/schema/operations.js';
 import type { AccessRequirement } from '../../../protocol/schema/primitives/permissions.js';
 import { SCHEDULE } from '../../../protocol/schema/services/queues/queue-fields.js';
-import { ACK_STATUS, DEFAULT_QUEUE } from '../../../protocol/schema/services/queues/queue-model.js';
+import { ACK_STATUS, DEFAULT_QUEUE, queueOrDefault } from '../../../protocol/schema/services/queues/queue-model.js';
 import { QUEUE_SETTINGS } from '../../../protocol/schema/services/queues/queue-settings.js';
 import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues/queues.js';
 import type { ChangeFeed } from '../../engine/change-feed.js';
@@ -59,6 +59,7 @@ import {
   toQueueView,
 } from './commands/queries.js';
 import { QueueUsage } from './commands/queue-usage.js';
+import { StoredBytes } from './commands/stored-bytes.js';
 import { queueHoldClaims, queueWaitClaims } from './consumers/claims.js';
 import { Consumers, ENCODED_NO_MESSAGES, openQueueWaiters, SINGLE_MESSAGE_REQUESTS } from './consumers/consumers.js';
 import { availableConcurrency, confirmDelivery, hasDeliverable } from './consumers/dispatch.js';
@@ -100,6 +101,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
   readonly lifecycle: MessageLifecycle;
   readonly #capacity: QueueCapacity;
   readonly #usage: QueueUsage;
+  readonly storedBytes: StoredBytes;
   readonly commands: QueueCommands;
   readonly schedules: Schedules;
   readonly flows: Flows;
@@ -206,6 +208,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
     'queue.list': (argument, _query, now) => listQueues(this.lifecycle, this.#waiters, this.schedules, argument, now),
     'queue.list_scoped': ({ patterns, listing }, _query, now) =>
       listQueues(this.lifecycle, this.#waiters, this.schedules, listing, now, new PermittedNames(patterns)),
+    'queue.bytes': ({ queues }) => encodeResult(queues.map((queue) => this.storedBytes.of(queueOrDefault(queue)))),
     'queue.find': withQueueName((_, queue, now) => {
       const { events, rates } = this.lifecycle;
       const row = queueStatsRow(this.lifecycle, this.#waiters, queue, now);
@@ -264,6 +267,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
     const features = createFeatures(tables, this.lifecycle, this.consumers, limits);
     ({ flows: this.flows, schedules: this.schedules, records: this.records, history: this.history } = features);
     ({ trims: this.trims, windows: this.windows, successors: this.successors } = features);
+    this.storedBytes = new StoredBytes(this.lifecycle, this.history, this.flows.children);
   }
 
   get changes(): ChangeFeed {

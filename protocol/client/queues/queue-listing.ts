@@ -10,6 +10,7 @@ import type { ClusterConnection } from '../session/connection.js';
 import type { CallOptions } from '../session/types.js';
 import type { QueuesOptions } from './job-types.js';
 import { QUEUE_OPTION_NAMES } from './options.js';
+import { fetchStoredBytes } from './stored-bytes.js';
 import type { QueueSummary } from './types.js';
 
 const QUEUES_PER_PAGE = QUEUE_SERVICE.limits.messages_per_command_max.value;
@@ -41,11 +42,26 @@ async function listShardQueues(
       [glob, queues.at(-1)?.name ?? '', QUEUES_PER_PAGE],
       options,
     );
-    for (const { name, ready, delayed, blocked, taken, dead, oldest_ms, workers, settings } of page.map(
-      LISTED_QUEUE.toFields,
-    )) {
+    const rows = page.map(LISTED_QUEUE.toFields);
+    // `queue.bytes` takes no fencing token, which the listing has already checked.
+    const { fence: _, ...unfenced } = options;
+    const bytesByQueue = await fetchStoredBytes(rows, (names) =>
+      connection.request({ group, name: '' }, 'queue.bytes', [names], unfenced),
+    );
+    for (const { name, ready, delayed, blocked, taken, dead, oldest_ms, workers, settings } of rows) {
       const { paused = false } = fromPositional(settings);
-      queues.push({ name, ready, delayed: delayed - blocked, blocked, taken, dead, oldest_ms, workers, paused });
+      queues.push({
+        name,
+        ready,
+        delayed: delayed - blocked,
+        blocked,
+        taken,
+        dead,
+        oldest_ms,
+        workers,
+        paused,
+        bytes: bytesByQueue.get(name) ?? null,
+      });
     }
     if (page.length < QUEUES_PER_PAGE) return queues;
   }

@@ -481,6 +481,12 @@ export interface QueueSummary extends QueueCounts {
   readonly name: string;
   /** True if the queue is paused, so that it delivers no messages. */
   readonly paused: boolean;
+  /**
+   * The approximate bytes that each replica stores for the queue: its jobs in all states, including dead letters and
+   * retained completed jobs, with their results, progress and logs, and its events and deduplication IDs. Null while a
+   * node runs release 0.10.0.
+   */
+  readonly bytes: number | null;
 }
 
 /**

@@ -27,7 +27,7 @@ export interface OperationTraits {
   readonly isOrdered?: true;
   /** The command is a read of a stored value, so its response can be large. */
   readonly readsValue?: true;
-  /** The read lists all queues of the shard that receives it, whichever name the request has. */
+  /** The read lists or measures the queues of the shard that receives it, whichever name the request has. */
   readonly listsShard?: true;
   /** Clients and caches send the operation on their own behalf, and no application waits for it. */
   readonly isHousekeeping?: true;

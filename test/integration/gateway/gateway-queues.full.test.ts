@@ -104,6 +104,11 @@ describe('administration through the HTTP gateway', function () {
       expect(listed.stack).to.include('gateway-queues');
     });
 
+    it('lists the stored bytes of a queue', async () => {
+      await queueOf('sized').produce('x'.repeat(5000));
+      expect((await send('GET /queues?match=sized')).queues[0].bytes).to.be.within(5000, 5500);
+    });
+
     it('pages through the keys and the queues of all shards in sorted order', async () => {
       const names = range(21).map((i) => `many/é ${i + 10}`);
       for (const name of names) await Promise.all([shared().client.cache().set(name, 1), queueOf(name).produce(1)]);

@@ -55,10 +55,10 @@ export function withoutRequestId(argument: unknown): Record<string, unknown> {
 export type PresetResponses = Record<string, unknown>;
 
 /**
- * The search for a BullMQ queue of the same name, and for the load of a key. Without a preset response, these reads
- * fail and are not recorded.
+ * The search for a BullMQ queue of the same name, for the load of a key, and for stored bytes. Without a preset
+ * response, these reads fail and are not recorded.
  */
-const ADVISORY_READS = ['queue.list', 'line.inspect'];
+const ADVISORY_READS = ['queue.list', 'line.inspect', 'queue.bytes'];
 
 /** A fake cluster client with the nodes n1, n2 and n3. */
 export class FakeCluster implements Cluster {

@@ -1,10 +1,11 @@
 /** The routes that list queues, retry dead letters, pause queues and change their settings. */
 import * as z from 'zod';
 import { administerQueue } from '../../../protocol/client/admin/bullmq-admin.js';
-import { readQueuePage } from '../../../protocol/client/admin/queue-pages.js';
+import { readQueuePage, withStoredBytes } from '../../../protocol/client/admin/queue-pages.js';
 import type { QueueSettings } from '../../../protocol/client/types.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
+import { STORED_BYTES_HELP } from '../../../protocol/schema/services/queues/queue-core.js';
 import {
   isSettingDisabled,
   mapSettings,
@@ -37,6 +38,7 @@ const QUEUE = z.object({
   ...JOB_COUNTS.omit({ completed: true }).shape,
   paused: z.boolean().describe('True if the queue is paused until it is resumed.'),
   paused_ms: integer('The time until a timed pause ends, or 0.'),
+  bytes: integer(`Null while a node runs release 0.10.0, and otherwise ${STORED_BYTES_HELP}.`).nullable(),
 });
 
 async function* listQueues({
@@ -48,12 +50,15 @@ async function* listQueues({
   const n = Math.min(query.n + 1, SHARD_PAGE_LENGTH_MAX);
   for (let { after } = query; ;) {
     const pages = await Promise.all(
-      shards.map((group) => readQueuePage(cluster, { group, glob: query.match, after, n }, options)),
+      shards.map(async (group) => {
+        const page = await readQueuePage(cluster, { group, glob: query.match, after, n }, options);
+        return await withStoredBytes(cluster, group, page, options);
+      }),
     );
     const merged = pages.flat().sort((a, b) => (a.name < b.name ? -1 : 1));
     // Beyond the first `n`, the next page of a shard could have an earlier name.
-    for (const { name, counts, oldest_ms, workers, settings, paused_ms } of merged.slice(0, n)) {
-      yield [name, { name, ...counts, oldest_ms, workers, paused: settings.paused ?? false, paused_ms }];
+    for (const { name, counts, oldest_ms, workers, settings, paused_ms, bytes } of merged.slice(0, n)) {
+      yield [name, { name, ...counts, oldest_ms, workers, paused: settings.paused ?? false, paused_ms, bytes }];
       after = name;
     }
     if (merged.length < n) return;

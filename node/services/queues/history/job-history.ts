@@ -13,7 +13,7 @@ import { OLDEST } from '../retention/finished-lists.js';
 import type { JobRecords } from '../state/job-records.js';
 
 /** What the rows of a completed job take in the state store, without its body, result, state and log. */
-const COMPLETED_JOB_BYTES = 400;
+export const COMPLETED_JOB_BYTES = 400;
 /** Younger events and their results stay, because connected listeners may not have read them yet. */
 const EVENT_AGE_MS_MIN = 2000;
 
@@ -41,7 +41,7 @@ export class JobHistory implements JobFeature {
   /** Returns the sizes of the history of about `count` of the largest queues, largest first. Empty if unknown. */
   largestSizes(count: number): number[] {
     if (!this.#stores.retention.completed.totals.isComplete) return [];
-    const queues = new Set([...this.#findLargestQueues(count), ...this.#findLargestLogQueue()]);
+    const queues = new Set([...this.findLargestQueues(count), ...this.#findLargestLogQueue()]);
     const sizes = [...queues].map((queue) => Math.max(this.#bytesOf(queue), this.#logBytesOf(queue)));
     // The results of all queues go in one order, so they count as one queue.
     const { bytes } = this.#stores.chunks.eventResults;
@@ -120,7 +120,7 @@ export class JobHistory implements JobFeature {
   }
 
   /** Returns the `count` queues that have the most completed jobs by size, and those with the most events. */
-  #findLargestQueues(count: number): string[] {
+  findLargestQueues(count: number): string[] {
     return [...firstItems(this.#byCompletedBytes.queues(), count), ...this.#stores.events.findLargestQueues()];
   }
 
@@ -132,7 +132,7 @@ export class JobHistory implements JobFeature {
   /** Drops nothing if the largest queue has only young events, because a later `pressure` entry can drop those. */
   #dropFromLargestQueue(at: Instant): HistoryKind | undefined {
     const { events, retention } = this.#stores;
-    const [queue] = this.#findLargestQueues(1).sort((a, b) => this.#bytesOf(b) - this.#bytesOf(a));
+    const [queue] = this.findLargestQueues(1).sort((a, b) => this.#bytesOf(b) - this.#bytesOf(a));
     const [logQueue] = this.#findLargestLogQueue();
     if (logQueue !== undefined && (queue === undefined || this.#logBytesOf(logQueue) > this.#bytesOf(queue)))
       return this.#records.dropFirstLogOf(logQueue) ? 'log' : undefined;

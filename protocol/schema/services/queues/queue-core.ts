@@ -3,7 +3,7 @@
 import { either, type FieldValue, flag, list, orNull, tuple, u32, u53 } from '../../../encoding/fields.js';
 import { clamped, identifier } from '../../primitives/bounds.js';
 import { type Decoded, param, params } from '../../primitives/params.js';
-import { MONITOR_ACCESS } from '../../primitives/permissions.js';
+import { countAccess, MONITOR_ACCESS } from '../../primitives/permissions.js';
 import { formatCounted, formatMsFlag, formatMsgpack } from '../command-format.js';
 import { scopedListing } from '../scoped.js';
 import { type AuditRule, command, read } from '../service.js';
@@ -31,7 +31,7 @@ import {
   reason,
   stackTrace,
 } from './queue-fields.js';
-import { PRIORITY, QUEUE_NAMING, queuePrefix, READS_QUEUE, WRITES_QUEUE } from './queue-model.js';
+import { PRIORITY, QUEUE_NAMING, queueOrDefault, queuePrefix, READS_QUEUE, WRITES_QUEUE } from './queue-model.js';
 import { NAMED_SETTINGS, SETTING_CHANGES, SETTING_ENTRIES } from './queue-settings.js';
 
 const SETTINGS_HELP_TEXT = SETTING_ENTRIES.map(([name, setting]) => {
@@ -41,6 +41,9 @@ const SETTINGS_HELP_TEXT = SETTING_ENTRIES.map(([name, setting]) => {
 
 /** The pause that `queue.list` reports for a queue that is being restored, so that older clients show it as paused. */
 export const RESTORING_PAUSE_MS = Number.MAX_SAFE_INTEGER;
+
+export const STORED_BYTES_HELP =
+  'the approximate bytes that each replica stores for the queue: its jobs in all states, including dead letters and retained completed jobs, with their results, progress and logs, and its events and deduplication IDs. Schedules and the failure reasons that `dead` shows do not count';
 
 const BLOCKED = param('blocked', u32, 'the number of blocked messages', { default: 0, since: 4 });
 const NAMED_SUMMARY = [param('name', name, 'the name of the queue'), ...QUEUE_SUMMARY_FIELDS, BLOCKED] as const;
@@ -182,6 +185,16 @@ export const CORE_OPERATIONS = {
   }),
   'queue.list': LIST_QUEUES,
   'queue.list_scoped': scopedListing(161, 'queue', 'queue.list', LIST_QUEUES),
+  'queue.bytes': read(196, {
+    listsShard: true,
+    since: 11,
+    isUnlogged: true,
+    needs: ({ queues }) => queues.map((queue) => countAccess('queue', queueOrDefault(queue))),
+    argument: params(param('queues', list(name, batchLimit.value), 'queues of one shard')),
+    result: list(u53, batchLimit.value),
+    description: `Estimates how much queues store. Result: for each queue, ${STORED_BYTES_HELP}. A request with a fencing token fails with \`UNKNOWN_COMMAND\`.`,
+    text: ({ queues }) => `stored bytes of ${formatCounted(queues.length, 'queue')}`,
+  }),
   'queue.stacks': read(97, {
     since: 3,
     ...READS_QUEUE,

@@ -129,6 +129,7 @@ describe('jobs by ID', () => {
     const queues = await cluster.result(client.queues({ match: 'mail*' }));
     expect(queues.map(({ name }) => name)).to.deep.equal(names);
     expect(queues[1]).to.include({ ready: 1, delayed: 0, blocked: 1, paused: true });
+    for (const { bytes } of queues) expect(bytes).to.be.above(0);
     expect(await cluster.result(client.queues())).to.have.length(6);
   });
 

@@ -64,6 +64,26 @@ describe('a full disk', () => {
     }
   }
 
+  it('reports what each node stores, only while its disk lacks space', async () => {
+    await cluster.result(client.queue('small').produce(BODY));
+    await cluster.result(client.cache().set('key', BODY.repeat(5)));
+    await cluster.result(client.files.put('file', Buffer.alloc(7000, 1)));
+    await waitForFirstCheckpoints(cluster);
+    expect(cluster.node('n1').state()).not.to.have.property('stored');
+    fillDisks(...cluster.ids);
+    await enqueueUntilRejected();
+    await cluster.advance(1000);
+    const queues = (await cluster.result(client.queues())).map(({ name, bytes }) => ({ name, bytes }));
+    expect(queues[0]?.bytes).to.be.within(acknowledged * BODY.length, acknowledged * BODY.length * 1.1);
+    for (const id of cluster.ids) {
+      const { stored } = cluster.node(id).state();
+      expect(stored?.largest_queues).to.deep.equal(queues);
+      expect(stored?.queue_bytes).to.equal(queues.reduce((sum, { bytes }) => sum + Number(bytes), 0));
+      expect(stored?.key_bytes).to.be.within(5000, 5500);
+      expect(stored?.file_bytes).to.be.within(7000, 7500);
+    }
+  });
+
   it('rejects enqueues with a definite NO_SPACE and loses no message', async () => {
     await waitForFirstCheckpoints(cluster);
     fillDisks(...cluster.ids);

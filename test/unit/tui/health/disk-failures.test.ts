@@ -45,6 +45,22 @@ describe('cluster status with a disk that completes no writes', () => {
     ]);
   });
 
+  it('names the largest queues and the shares of keys and files on a disk that lacks space', () => {
+    const largest_queues = [
+      { name: 'mail', bytes: 6e6 },
+      { name: '`health`', bytes: 2000 },
+    ];
+    const stored = { queue_bytes: 7e6, key_bytes: 2e6, file_bytes: 1e6, largest_queues };
+    const cause = '; n3 stores 10.0 MB: queues 70% (largest: mail 6.0 MB, `health` 2.0 kB), keys 20%, files 10%';
+    for (const state of [{ space: 'full' }, { space: 'low' }, { space: 'low', refused: ['keys'] }] as const)
+      expect(describeProblems(statusWith({ n3: { ...state, stored } }))[0]).to.include(cause);
+  });
+
+  it('names no shares if a node on a full disk stores nothing', () => {
+    const stored = { queue_bytes: 0, key_bytes: 0, file_bytes: 0, largest_queues: [] };
+    expect(describeProblems(statusWith({ n3: { space: 'full', stored } }))[0]).to.equal('the disk of n3 is full');
+  });
+
   it('reports dropped history and stopped deliveries', () => {
     expect(describeProblems(statusWith({ n1: { pressure: { stopped: ['s0'], dropped: 7 } } }))).to.deep.equal([
       'n1 has dropped job history so that jobs can finish (completed jobs, events and logs: 7)',

@@ -86,7 +86,7 @@ export const CLUSTER_COMMANDS = {
     returns: '{healthy, problems}',
     help: 'check that nodes are up, groups have leaders and files are safe',
     details:
-      'A node that cannot be checked is a problem, even if the other nodes reach it. With --wait, the check is repeated until it passes, also while no node responds. When the time is up, the result is that of the last check.',
+      'A node that cannot be checked is a problem, even if the other nodes reach it. If a disk is nearly full, its problem names the largest queues on that node, and the shares of queues, keys and files. With --wait, the check is repeated until it passes, also while no node responds. When the time is up, the result is that of the last check.',
     failsIf: 'the cluster is not healthy or, with --safe, would not survive a node failure',
     examples: ['health', 'health --json', 'health --safe --wait 10m'],
     format: { description: '`healthy`, or `not healthy` and a line for each problem', text: formatHealth },

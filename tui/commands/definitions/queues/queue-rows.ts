@@ -1,6 +1,6 @@
 /** Lists and changes queues for the `queues` and `queue` commands, returning their counts and settings as rows. */
 
-import { type ListedQueue, readQueuePage } from '../../../../protocol/client/admin/queue-pages.js';
+import { type ListedQueue, readQueuePage, withStoredBytes } from '../../../../protocol/client/admin/queue-pages.js';
 import type { CallOptions, Cluster, QueueSettings } from '../../../../protocol/client/types.js';
 import { ConcordError, isUnavailable } from '../../../../protocol/errors.js';
 import { COORDINATION_GROUP } from '../../../../protocol/schema/routing.js';
@@ -15,7 +15,7 @@ import {
   SIZE_UNITS,
 } from '../../../../protocol/schema/services/queues/queue-settings.js';
 import { type CommandCall, type CommandOutcome, runAsOutcome } from '../../../connection/command-call.js';
-import { formatDuration } from '../../../format/format.js';
+import { formatDuration, formatSize } from '../../../format/format.js';
 import { formatRecord } from '../../../format/table.js';
 import { AdviceError, advice, suggest } from '../../../syntax/advice.js';
 import { DAY_MS, DURATION_MS_MAX } from '../../../syntax/limits.js';
@@ -40,9 +40,14 @@ export async function listQueues(glob: string, call: CommandCall): Promise<Comma
       }),
     ),
   );
-  const result = rows.flat().sort((a, b) => (a.queue < b.queue ? -1 : 1));
-  // All rows of a table must have the same columns.
-  if (result.some(({ restoring }) => restoring)) for (const row of result) row.restoring ??= false;
+  const sorted = rows.flat().sort((a, b) => (a.queue < b.queue ? -1 : 1));
+  const isAnyRestoring = sorted.some(({ restoring }) => restoring);
+  // All rows of a table must have the same columns, and `restoring` keeps its released position.
+  const result = sorted.map(({ restoring = false, bytes, ...row }) => ({
+    ...row,
+    ...(isAnyRestoring && { restoring }),
+    bytes,
+  }));
   return listing.finish({ result });
 }
 
@@ -50,7 +55,7 @@ async function listShardQueues(group: string, glob: string, cluster: Cluster, op
   const rows: QueueListingRow[] = [];
   for (let after = ''; ;) {
     const page = await readQueuePage(cluster, { group, glob, after, n: QUEUES_PER_PAGE }, options);
-    rows.push(...page.map((listed) => toQueueRow(listed, group)));
+    for (const listed of await withStoredBytes(cluster, group, page, options)) rows.push(toQueueRow(listed, group));
     if (page.length < QUEUES_PER_PAGE) return rows;
     after = rows.at(-1)?.queue ?? '';
   }
@@ -60,7 +65,17 @@ type QueueListingRow = ReturnType<typeof toQueueRow>;
 type QueueRow = QueueListingRow & { readonly limitedFor: number | null; readonly completed: number };
 
 function toQueueRow(
-  { name, counts, oldest_ms, workers, settings, rates, paused_ms, restoring }: ListedQueue,
+  {
+    name,
+    counts,
+    oldest_ms,
+    workers,
+    settings,
+    rates,
+    paused_ms,
+    restoring,
+    bytes,
+  }: ListedQueue & { bytes: number | null },
   group: string,
 ) {
   return {
@@ -69,20 +84,27 @@ function toQueueRow(
     ...formatRateLimits(rates),
     pausedFor: paused_ms || null,
     ...(restoring && { restoring: restoring as boolean }),
+    bytes,
   };
 }
 
 /** Omits the settings, which `queue <name>` shows, and the columns of rate limits and pauses that no queue has. */
 export function toScreenRows(rows: readonly QueueListingRow[]): object[] {
-  const screenRows = rows.map(({ settings, pausedFor, restoring, ...row }) => ({
+  const screenRows = rows.map(({ settings, pausedFor, restoring, bytes, ...row }) => ({
     ...row,
     paused: restoring ? 'restoring' : settings['paused'] ? 'yes' : pausedFor && formatDuration(pausedFor),
+    bytes: formatStoredBytes(bytes),
   }));
-  return omitUsualColumns(screenRows, { rate: null, groupRate: null, paused: null });
+  return omitUsualColumns(screenRows, { rate: null, groupRate: null, paused: null, bytes: null });
+}
+
+function formatStoredBytes(bytes: number | null): string | null {
+  return bytes === null ? null : formatSize(bytes);
 }
 
 /** Shows the fields of one queue that have a value, and its settings in the syntax of `queue <name> set`. */
-export function toScreenText({ queue, settings, ...fields }: QueueRow): { readonly text: string } {
+export function toScreenText({ queue, settings, ...row }: QueueRow): { readonly text: string } {
+  const fields = { ...row, bytes: formatStoredBytes(row.bytes) };
   const assignments = CLI_QUEUE_SETTINGS.flatMap(([name, setting]) => {
     const value = settings[jsonKeyOf(name)] ?? null;
     // The fields `rate` and `groupRate` show each rate limit together with its period.
@@ -150,7 +172,8 @@ export async function changeQueue(
     case 'delete': {
       const { schedules: deletedSchedules, jobs: deletedJobs } = await (await openQueue(queue, call)).delete(options);
       const outcome = await readQueueRow(queue, cluster, call.callOptions(call.node));
-      return { ...outcome, result: { ...outcome.result, deletedSchedules, deletedJobs } };
+      const { bytes, ...row } = outcome.result;
+      return { ...outcome, result: { ...row, deletedSchedules, deletedJobs, bytes } };
     }
     default:
   }
@@ -180,7 +203,9 @@ async function readQueueRow(
     const values = await queueHandle.settings(undefined, callOptions);
     const settings = settingsToJson(values, ({ off }, value) => off !== undefined && value === 0);
     const limits = { ...formatRateLimits(values), ...(await readThrottling(queueHandle, messageGroup, callOptions)) };
-    return { queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings, ...limits, completed };
+    const [{ bytes = null } = {}] = await withStoredBytes(cluster, group, [{ name: queue }], callOptions);
+    const counts = { ready, delayed, blocked, taken, dead, oldest, workers };
+    return { queue, ...counts, group, settings, ...limits, completed, bytes };
   });
 }
 

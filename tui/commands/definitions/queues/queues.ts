@@ -3,6 +3,7 @@
 import { extend, nack, reject } from '../../../../protocol/client/queues/workers/settlements.js';
 import { DEFAULT_QUEUE } from '../../../../protocol/schema/operations.js';
 import type { JobState } from '../../../../protocol/schema/services/queues/job-admin.js';
+import { STORED_BYTES_HELP } from '../../../../protocol/schema/services/queues/queue-core.js';
 import { NACK_PARAMS, REJECT_PARAMS } from '../../../../protocol/schema/services/queues/queue-delivery.js';
 import type { MessageState } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { outcomeOf, runWithReceipt } from '../../../connection/command-call.js';
@@ -30,6 +31,8 @@ import {
 } from './messages.js';
 import { describeProduced } from './produced-text.js';
 import { changeQueue, listQueues, SETTINGS_HELP, toScreenRows, toScreenText } from './queue-rows.js';
+
+const BYTES_HELP = `\`bytes\`: ${STORED_BYTES_HELP}. The value is null while a node runs release 0.10.0.`;
 
 const RECEIPT_ARGUMENT = {
   name: 'receipt',
@@ -439,10 +442,9 @@ export const QUEUE_COMMANDS = {
     ],
     effect: 'reads',
     returns:
-      '[{queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings, rate, groupRate, pausedFor}]',
-    help: 'list queues with their message counts',
-    details:
-      '`blocked`: messages that wait for an earlier message of their message group or unique key, and parents of a flow that wait for their children.\n`delayed`: messages that wait for a delay or retry, or whose message group is paused or rate-limited.\n`taken`: messages in flight.\n`oldest`: how long the first ready message has been waiting, in milliseconds.\n`workers`: clients that have messages in flight or are waiting for messages.\n`group`: the shard that stores the queue.\n`ready`, `dead`: the numbers of messages that are available for delivery, and in the dead-letter queue.\n`rate`, `groupRate`: the rate limits of the queue and of each message group, such as 30/1m, or null.\n`pausedFor`: milliseconds until a timed pause ends, or null.\nIf a queue is blocked by a `restore` that is running or was interrupted, each row also has the key restoring, which is true for that queue.',
+      '[{queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings, rate, groupRate, pausedFor, bytes}]',
+    help: 'list queues with their message counts and stored bytes',
+    details: `\`blocked\`: messages that wait for an earlier message of their message group or unique key, and parents of a flow that wait for their children.\n\`delayed\`: messages that wait for a delay or retry, or whose message group is paused or rate-limited.\n\`taken\`: messages in flight.\n\`oldest\`: how long the first ready message has been waiting, in milliseconds.\n\`workers\`: clients that have messages in flight or are waiting for messages.\n\`group\`: the shard that stores the queue.\n\`ready\`, \`dead\`: the numbers of messages that are available for delivery, and in the dead-letter queue.\n\`rate\`, \`groupRate\`: the rate limits of the queue and of each message group, such as 30/1m, or null.\n\`pausedFor\`: milliseconds until a timed pause ends, or null.\n${BYTES_HELP}\nIf a queue is blocked by a \`restore\` that is running or was interrupted, each row also has the key restoring, which is true for that queue.`,
     failsIf: PARTIAL_HELP,
     examples: ['queues', 'queues mail*'],
     format: 'rows',
@@ -490,9 +492,9 @@ export const QUEUE_COMMANDS = {
     ],
     effect: 'reads',
     returns:
-      '{queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings, rate, groupRate, pausedFor, limitedFor, completed}',
+      '{queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings, rate, groupRate, pausedFor, limitedFor, completed, bytes}',
     help: 'show, configure, pause, resume or delete a queue',
-    details: `In the result, durations are in milliseconds, and a setting that is off is null. \`completed\` is the number of retained completed jobs. \`delete\` also returns deletedSchedules and deletedJobs, the numbers of schedules and jobs that it deleted. \`pausedFor\` and \`limitedFor\` are the times until a timed pause ends, and until the rate limit allows a delivery, or null.\n\`rate=30/1m\` and \`group-rate=5/1h\` set a rate limit together with its period. A rate without a period is per second.\n\`set\` accepts these settings:\n${SETTINGS_HELP}`,
+    details: `In the result, durations are in milliseconds, and a setting that is off is null. \`completed\` is the number of retained completed jobs. \`delete\` also returns deletedSchedules and deletedJobs, the numbers of schedules and jobs that it deleted. \`pausedFor\` and \`limitedFor\` are the times until a timed pause ends, and until the rate limit allows a delivery, or null.\n${BYTES_HELP}\n\`rate=30/1m\` and \`group-rate=5/1h\` set a rate limit together with its period. A rate without a period is per second.\n\`set\` accepts these settings:\n${SETTINGS_HELP}`,
     examples: [
       'queue jobs',
       'queue jobs pause',

@@ -315,17 +315,26 @@ describe('CLI queue commands', () => {
     const counts = { ready: 5, delayed: 1, blocked: 7, taken: 2, dead: 0, oldest: 1200, workers: 3 };
     const response = await runLine(createCommandContext(cluster), 'queues jo*');
     expect(response.result).to.deep.equal([
-      { queue: 'jobs', ...counts, group: 's0', settings, rate: null, groupRate: null, pausedFor: null },
+      { queue: 'jobs', ...counts, group: 's0', settings, rate: null, groupRate: null, pausedFor: null, bytes: null },
     ]);
     expect(renderText(response, 'queues')).to.match(/^queue +ready.*\njobs +5 +1 +7 +2 +0 +1s +3 +s0/);
     expect(cluster.requests[0]).to.deep.include({ name: 'queue.list', argument: ['jo*', '', 1000] });
     expect(cluster.requests[0]?.options?.group).to.equal('s0');
   });
 
+  it('shows the stored bytes of each queue in the last column of `queues`', async () => {
+    const rows = ['a', 'b'].map((name) => [name, 1, 0, 0, 0, 0, 0, DEFAULT_SETTINGS, 0]);
+    const cluster = new FakeCluster({ 'queue.list': rows, 'queue.bytes': [12, 3400] });
+    const text = renderText(await runLine(createCommandContext(cluster), 'queues'), 'queues');
+    expect(text).to.match(/pausedFor +bytes\na .* 12\nb .* 3400$/);
+    expect(cluster.requests[1]).to.deep.include({ name: 'queue.bytes', argument: [['a', 'b']] });
+  });
+
   it('shows all counts and settings of one queue with `queue`', async () => {
     const cluster = new FakeCluster({
       'queue.find': [5, 8, 2, 0, 1200, 3, [3, 0, 30_000, 0, true], 3_600_000, 10, 7],
       'queue.throttling': [4000, 0],
+      'queue.bytes': [4711],
       'queue.settings': Object.entries({
         concurrency: 3,
         max_deliver: 0,
@@ -356,6 +365,7 @@ describe('CLI queue commands', () => {
       queue: 'jobs',
       ...counts,
       completed: 0,
+      bytes: 4711,
       group: 's0',
       settings: { ...settings, maxMessages: 1_000_000, maxBytes: 2 ** 30 },
       ...{ rate: '10/1s', groupRate: null, pausedFor: 4000, limitedFor: null },

@@ -69,6 +69,6 @@ describe('CLI rate limits and timed pauses', () => {
   it('shows the rate limits and the rest of a pause with `queues`', async () => {
     const cluster = new FakeCluster({ 'queue.list': [['jobs', ...SUMMARY, 0, [30, 60_000, 5, 1000, 12_000]]] });
     const text = renderText(await runLine(createCommandContext(cluster), 'queues'), 'queues');
-    expect(text).to.match(/rate +groupRate +pausedFor\n.* 30\/1m +5\/1s +12s/);
+    expect(text).to.match(/rate +groupRate +pausedFor +bytes\n.* 30\/1m +5\/1s +12s/);
   });
 });
