@@ -142,9 +142,10 @@ function dispatch(handlers: RequestHandlers, client: ClientConnection, message: 
   if (client.login !== null && 'correlation' in message) {
     const access = requiredAccessOf(message);
     denial = authorize(groups, client.login, message, access);
-    const scoped =
-      denial?.code === 'FORBIDDEN' && scopeListing(message, groups.users.find(client.login.user)?.rights ?? []);
-    if (scoped) {
+    const { user } = client.login;
+    const scoped = denial?.code === 'FORBIDDEN' && scopeListing(message, user, groups.users.find(user)?.rights ?? []);
+    if (scoped instanceof ConcordError) denial = scoped;
+    else if (scoped) {
       dispatch(handlers, client, scoped);
       return;
     }

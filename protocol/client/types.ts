@@ -193,6 +193,7 @@ export interface Cluster extends AsyncDisposable {
   /**
    * Lists the queues that have messages, waiting workers, settings or schedules, with their counts, in name order. The
    * list has only the queues that the user may read. Each shard is read separately, so the list is not a snapshot.
+   * @throws ConcordError FORBIDDEN if the user can read no queue name that `match` selects
    */
   queues<Given = unknown>(options?: Defined<QueuesOptions, Given>): Promise<QueueSummary[]>;
   /**

@@ -238,7 +238,7 @@ export class BullMQAdmin {
     return bullMQKeyOf(this.#name, 'scheduler');
   }
 
-  /** Adds a note if the user cannot read the keys, which a listing would omit silently. */
+  /** Adds a note if the user cannot read the keys, instead of failing the whole command. */
   async #keysFrom(start: string, options: CallOptions, after = ''): Promise<string[]> {
     if (!(await unlessCode(this.#cluster.read('line.find', [], { ...options, queue: start }), 'FORBIDDEN'))) {
       this.#onNote(`BullMQ's job schedulers were skipped: they need permission on the keys ${this.#name}:*`);

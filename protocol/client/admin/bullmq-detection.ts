@@ -48,7 +48,9 @@ export async function searchBullMQNames(
   const list = (group: string, glob: string) =>
     readQueuePage(cluster, { group, glob, after: '', n: MATCHES_MAX }, options);
   try {
-    const own = (await list(cluster.groupOf(queue), queue)).find(({ name }) => name === queue);
+    const own = (await unlessCode(list(cluster.groupOf(queue), queue), 'FORBIDDEN'))?.find(
+      ({ name }) => name === queue,
+    );
     if (own !== undefined && (!mayHaveCreated || own.workers > 0)) return [];
     const shards = cluster.groups.filter((group) => group !== COORDINATION_GROUP);
     const pages = await Promise.all(shards.map((group) => list(group, `{*}${queue}`).catch(() => [])));

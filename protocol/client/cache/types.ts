@@ -334,6 +334,7 @@ export interface Cache<T = unknown> {
   /**
    * Lists the keys that start with `prefix`, in sorted order, for use with `for await`. With `''`, it lists all
    * keys. A key that is written or deleted during the listing may or may not be included.
+   * @throws ConcordError FORBIDDEN if the user can read no key with the prefix; other unreadable keys are omitted
    */
   keys(prefix: string, options?: KeysOptions): AsyncIterable<string>;
   /**

@@ -195,7 +195,10 @@ export interface Files {
   ): Promise<FileInfo | undefined>;
   /** Lists all files, as `list('')` does. */
   list(): AsyncIterable<FileState>;
-  /** Lists the files whose paths start with `prefix`, ordered by path, for use with `for await`. */
+  /**
+   * Lists the files whose paths start with `prefix`, ordered by path, for use with `for await`.
+   * @throws ConcordError FORBIDDEN if the user can read no path with the prefix; other unreadable files are omitted
+   */
   list(
     prefix: string,
     options?: CallOptions & {

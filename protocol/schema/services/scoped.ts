@@ -17,6 +17,14 @@ export interface ListingScope {
   /** The operation number of the unrestricted listing that the scoped listing replaces. */
   readonly replaces: number;
   readonly kind: ResourceKind;
+  /** Returns the prefix or the glob by which a listing selects names, if any. @throws FieldError */
+  selectionOf(argument: unknown): NameSelection;
+}
+
+export interface NameSelection {
+  readonly prefix?: string;
+  /** '' selects all names. */
+  readonly glob?: string;
 }
 
 /** Declares a variant of `listing`, the operation called `name`, that returns only the names that a user may read. */
@@ -47,6 +55,10 @@ export function scopedListing<A, R, L extends Argument<A>>(
   const toTuple = (fields: ReturnType<typeof toFields>) =>
     operation.argument.toTuple({ patterns: fields.patterns, argument: listing.argument.toTuple(fields.listing) as A });
   const argument = { ...operation.argument, toFields, toTuple };
-  const scoping: ListingScope = { replaces: listing.number, kind };
+  const scoping: ListingScope = {
+    replaces: listing.number,
+    kind,
+    selectionOf: (value) => listing.argument.toFields(listing.argument.check(value)) as NameSelection,
+  };
   return { ...operation, argument, scoping };
 }

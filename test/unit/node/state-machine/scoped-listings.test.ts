@@ -2,6 +2,7 @@
 import { expect } from 'chai';
 import { matchesGlob } from '../../../../node/engine/glob.js';
 import { PermittedNames } from '../../../../node/engine/listing-scope.js';
+import { searchBullMQNames } from '../../../../protocol/client/admin/bullmq-detection.js';
 import type { Cluster, OperationOptions } from '../../../../protocol/client/types.js';
 import type { ConcordError } from '../../../../protocol/errors.js';
 import type { OperationName } from '../../../../protocol/schema/operations.js';
@@ -146,6 +147,41 @@ describe('listings by a restricted user', () => {
     const client = await login('queues', 'write queue=*');
     expect(await resultCodeOf(client.read('line.keys', ['', '', 10]))).to.equal('FORBIDDEN');
     expect(await resultCodeOf(client.read('file.list', ['', '', 10]))).to.equal('FORBIDDEN');
+  });
+
+  it('are forbidden if the user can read no name that they select, with and without a fence', async () => {
+    const listings = (start: string): [OperationName, unknown[], string][] => [
+      ['line.keys', [start, '', 10], 's0'],
+      ['line.list', [`${start}*`, '', 10], 's0'],
+      ['queue.list', [`${start}*`, '', 10], 's0'],
+      ['file.list', [start, '', 10], 'c'],
+      ['file.scan', [start, '', 10, false], 'c'],
+      ['lock.list', [`${start}*`, 0, 10], 'c'],
+      ['sem.list', [`${start}*`, 10, ''], 'c'],
+    ];
+    for (const [start, expected] of Object.entries({ m: 'FORBIDDEN', a22: 'FORBIDDEN', a: 'ok', z9: 'ok' }))
+      for (const [operation, argument, group] of listings(start))
+        for (const options of [{ group }, { group, fence }]) {
+          const code = await resultCodeOf(teamClient.read(operation, argument as never, options));
+          expect(code, `${operation} ${start}`).to.equal(expected);
+        }
+  });
+
+  it('name the permission that would cover the prefix', async () => {
+    const error = await cluster.result(teamClient.read('file.list', ['m/', '', 10]).catch((error) => error));
+    expect(error.details).to.include({ user: 'team', operation: 'file.list', needs: 'read file=m/*' });
+  });
+
+  it('are forbidden for queues to which the user can only add jobs, or from which they can only take jobs', async () => {
+    const client = await login('producer', 'produce queue=a* consume queue=a* read queue=z*');
+    expect(await resultCodeOf(client.queues({ match: 'a*' }))).to.equal('FORBIDDEN');
+    expect((await cluster.result(client.queues())).map(({ name }) => name)).to.deep.equal(['z1']);
+  });
+
+  it('let the CLI find a BullMQ queue although the user cannot list the native queue of that name', async () => {
+    await cluster.result(operator.queue('{bull}mail').enqueue(1));
+    const client = await login('mailer', 'read queue={bull}mail');
+    expect(await cluster.result(searchBullMQNames(client, 'mail', { timeout_ms: 1000 }))).to.deep.equal(['{bull}mail']);
   });
 
   it("are forbidden with a pattern that is not one of the user's permissions", async () => {
