@@ -88,3 +88,6 @@ export function redactSecretsInJson(json: string): string {
     return prefix + (redacted.equals(bytes) ? base64 : redacted.toString('base64'));
   });
 }
+
+/** The environment variables from which the CLI and the BullMQ preload take their secret. */
+export const SECRET_VARIABLES: readonly string[] = ['CONCORD_SECRET', 'CONCORD_SECRET_FILE'];

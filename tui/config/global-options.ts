@@ -4,6 +4,7 @@ import { type Command, InvalidArgumentError } from 'commander';
 import { unquote } from '../../protocol/config/setting-text.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { isAddress, isLoopback, parseAddress, toLocalAddress } from '../../protocol/platform/address.js';
+import { SECRET_VARIABLES } from '../../protocol/secrets/secret-text.js';
 import { splitList } from '../../protocol/util/comma-list.js';
 import type { FaultMode } from '../supervisor/types.js';
 import { type CommandPlace, DEFAULT_PLACE } from '../syntax/advice.js';
@@ -82,7 +83,10 @@ export function addGlobalOptions(command: Command): Command {
       'connect to these addresses or to a named cluster (default: CONCORD_CONNECT, CONCORD_NODES, the node installed on this machine, or the local cluster if it is running)',
       parseAddresses,
     )
-    .option('--secret-file <file>', 'read the login secret from this file (default: CONCORD_SECRET)')
+    .option(
+      '--secret-file <file>',
+      'read the login secret from this file (default: CONCORD_SECRET_FILE or CONCORD_SECRET)',
+    )
     .option('--cluster <name>', 'connect only if the cluster has this name')
     .option('--client-id <name>', 'set the client name that `sessions` and `locks` show (default: CONCORD_CLIENT_ID)')
     .option('--temp', 'start a temporary cluster on free ports, and delete it on exit')
@@ -136,7 +140,7 @@ export async function resolveAddresses(options: GlobalOptions, useDefaultCluster
   // `with-lock` passes the cluster of this machine's node in CONCORD_NODES, so that variable keeps the node's login.
   const own = isUnspecified && variable !== 'CONCORD_CONNECT' ? await findOwnNodeConnection(selected.connect) : null;
   if (own === null) return { ...options, ...selected };
-  const hasSecret = options.secretFile !== null || Boolean(process.env['CONCORD_SECRET']);
+  const hasSecret = options.secretFile !== null || SECRET_VARIABLES.some((name) => process.env[name]);
   return { ...options, ...own, isOwnNode: true, ...(hasSecret && { login: selected.login }) };
 }
 

@@ -5,15 +5,15 @@ import type { Env, Network } from '../../protocol/platform/env.js';
 import { invokingUserName } from '../../protocol/platform/os-user.js';
 import { realEnv } from '../../protocol/platform/real-env.js';
 import type { Secret } from '../../protocol/secrets/secret.js';
+import { findSecretFileVariable, readSecretFile } from '../../protocol/secrets/secret-file.js';
 import { SecretStore } from '../../protocol/secrets/secret-store.js';
 import { type CertificatePaths, readCredentials } from '../../protocol/tls/certificate-files.js';
 import type { Credentials } from '../../protocol/tls/credentials.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
 import { SecretNetwork } from '../../protocol/tls/secret-network.js';
-import { readSecretFile } from './secret-file.js';
 
 export type LoginSource =
-  /** The environment variable CONCORD_SECRET, if it is set. */
+  /** The environment variable CONCORD_SECRET or CONCORD_SECRET_FILE, if one is set. */
   | { readonly by: 'variable' }
   | { readonly by: 'secret'; readonly file: string }
   | ({ readonly by: 'node' } & CertificatePaths);
@@ -46,9 +46,16 @@ export function createLoginEnv(login: LoginSource): {
     });
   }
   const envSecret = process.env['CONCORD_SECRET'] ?? '';
-  if (login.by === 'variable' && envSecret === '') return { env, secretTemplate: null };
-  const store = openSecretStore(login.by === 'variable' ? null : login.file, envSecret);
+  const file = secretFileOf(login);
+  if (file === null && envSecret === '') return { env, secretTemplate: null };
+  const store = openSecretStore(file, envSecret);
   return withNetwork(new SecretNetwork(store), store.current[0]);
+}
+
+/** @throws ConcordError BAD_CONFIG */
+export function secretFileOf(login: LoginSource): string | null {
+  if (login.by === 'node') return null;
+  return login.by === 'secret' ? login.file : findSecretFileVariable();
 }
 
 /** Rereads a secret file for each connection, so a new secret needs no restart. @throws ConcordError BAD_CONFIG */

@@ -13,13 +13,13 @@ import { type FileMistake, formatMistake, YamlFile } from '../../protocol/config
 import { ConcordError } from '../../protocol/errors.js';
 import { isAddress } from '../../protocol/platform/address.js';
 import { describeSystemError } from '../../protocol/platform/system-error.js';
+import { readSecretFile } from '../../protocol/secrets/secret-file.js';
 import { parseSecrets } from '../../protocol/secrets/secret-text.js';
 import { keyIdOf } from '../../protocol/tls/chain.js';
 import { findClosestName } from '../../protocol/util/closest-name.js';
 import { splitList } from '../../protocol/util/comma-list.js';
 import { decodeText, TextDecodingError } from '../../protocol/util/text-decoding.js';
 import { homeDirectory } from '../platform/home-directory.js';
-import { readSecretFile } from './secret-file.js';
 
 /** Returns the path of this user's `clusters.yaml`. As XDG requires, a relative `XDG_CONFIG_HOME` is ignored. */
 export function clustersFilePath(home = homeDirectory(), configHome = process.env['XDG_CONFIG_HOME'] ?? ''): string {

@@ -1,4 +1,5 @@
 /** Controls the process of one local node: its states, and the actions that move between them. */
+
 import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, rmSync, writeFileSync } from 'node:fs';
 import type { Socket } from 'node:net';
@@ -7,6 +8,7 @@ import type { NumericSettings } from '../../protocol/config/numeric-settings.js'
 import { ENV_VAR_PREFIX, toFlagName } from '../../protocol/config/settings.js';
 import { ConcordError, type ErrorCode, isErrorCode } from '../../protocol/errors.js';
 import { createDirectory } from '../../protocol/platform/durable-directory.js';
+import { SECRET_VARIABLES } from '../../protocol/secrets/secret-text.js';
 import { readJsonLines } from './ipc.js';
 import { openLog, readLastError } from './log-file.js';
 import { type LocalNodeRegistry, SUPERVISOR_FILES } from './node-registry.js';
@@ -350,7 +352,7 @@ export function heapFlags(memory_budget: number | null): string[] {
  * node is configured only by its command line, and the user's secret because it is not meant for nodes.
  */
 export function nodeEnvironment(): NodeJS.ProcessEnv {
-  const isExcluded = (name: string) => name.startsWith(ENV_VAR_PREFIX) || name === 'CONCORD_SECRET';
+  const isExcluded = (name: string) => name.startsWith(ENV_VAR_PREFIX) || SECRET_VARIABLES.includes(name);
   return {
     UV_THREADPOOL_SIZE: '8',
     /** By default, glibc gives each thread its own arena, which rarely returns memory to the system. */

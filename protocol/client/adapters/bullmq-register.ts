@@ -1,9 +1,13 @@
 /**
  * The preload `concord-client/bullmq/register`, which makes Concord the default backend of every copy of BullMQ that
- * the process loads. It reads CONCORD_NODES, CONCORD_SECRET, CONCORD_BULLMQ_TIMEOUT_MS and CONCORD_BULLMQ_SAME_SERVERS.
+ * the process loads. It reads CONCORD_NODES, CONCORD_SECRET or CONCORD_SECRET_FILE, CONCORD_BULLMQ_TIMEOUT_MS and
+ * CONCORD_BULLMQ_SAME_SERVERS.
  */
 import { basename } from 'node:path';
 import { isMainThread } from 'node:worker_threads';
+import { ConcordError } from '../../errors.js';
+import { findSecretFileVariable, readSecretFile } from '../../secrets/secret-file.js';
+import { parseSecrets } from '../../secrets/secret-text.js';
 import { splitList } from '../../util/comma-list.js';
 import type { ConnectOptions } from '../types.js';
 import { TIMEOUT_MS_MAX } from './bullmq/connection.js';
@@ -38,7 +42,8 @@ const isInTestContext = !(basename instanceof Function);
 
 function readConnectOptions(): ConnectOptions & BullMQBackendOptions {
   const nodes = splitList(process.env['CONCORD_NODES'] ?? '').filter((address) => address !== '');
-  const secret = process.env['CONCORD_SECRET'];
+  const secretFile = findSecretFileVariable();
+  const secret = secretFile === null ? process.env['CONCORD_SECRET'] : () => readValidSecrets(secretFile);
   const timeout = process.env['CONCORD_BULLMQ_TIMEOUT_MS']?.trim();
   if (nodes.length === 0)
     throwInvalid(
@@ -53,6 +58,17 @@ function readConnectOptions(): ConnectOptions & BullMQBackendOptions {
     ...(secret ? { secret } : {}),
     ...(timeout ? { timeout_ms: parseTimeout(timeout) } : {}),
   };
+}
+
+/** The library would blame its `secret` function for invalid contents, instead of the file. */
+function readValidSecrets(file: string): Buffer {
+  const contents = readSecretFile(file);
+  try {
+    parseSecrets(contents, `the secret file ${file}`);
+  } catch (error) {
+    throw new ConcordError('BAD_CONFIG', (error as Error).message);
+  }
+  return contents;
 }
 
 function parseServer(text: string): string[] {

@@ -3,6 +3,7 @@ import { execFile, execFileSync } from 'node:child_process';
 import { mkdirSync, mkdtempSync, realpathSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
+import { promisify } from 'node:util';
 import { expect } from 'chai';
 import { build } from 'esbuild';
 import { projectRoot } from '../../mutations/project-files.js';
@@ -16,6 +17,14 @@ const OPTIONS = "{ connection: { path: 'no-redis.sock' } }";
 
 /** Only the workspace packages can resolve BullMQ, as with pnpm, and each has its own copy. */
 const FILES = {
+  'app/rotation.mjs': `import { once } from 'node:events';
+    import { Queue } from 'bullmq';
+    const queue = new Queue('rotation', ${OPTIONS}).on('error', () => {});
+    await queue.add('before', {});
+    console.log('connected');
+    await once(process.stdin.resume(), 'end');
+    console.log((await queue.add('after', {})).name);
+    await queue.close();`,
   'mailer/index.cjs': `exports.mail = new (require('bullmq').Queue)('mail', ${OPTIONS});`,
   'app/copies.mjs': `import { mail } from '../mailer/index.cjs';
     import { Worker } from 'bullmq';
@@ -153,6 +162,25 @@ describe('the BullMQ preload', function () {
       expect(result).to.deep.equal(success('{bull}follow-ups\n'.repeat(4)));
     });
   }
+
+  it('passes CONCORD_SECRET_FILE to sandboxes', async () => {
+    writeFileSync(join(directory, 'app.secret'), secret);
+    const variables = { CONCORD_SECRET: '', CONCORD_SECRET_FILE: join(directory, 'app.secret') };
+    const result = await run(['--import', PRELOAD, 'app/sandboxes.mjs'], variables);
+    expect(result).to.deep.equal(success('{bull}follow-ups\n'.repeat(4)));
+  });
+
+  it('reconnects with the new secret in CONCORD_SECRET_FILE after the old one is revoked', async () => {
+    const file = join(directory, 'rotating.secret');
+    writeFileSync(file, await certified.createUser('rotating', 'write all'));
+    const env = { ...process.env, CONCORD_NODES: certified.cluster.addresses.join(), CONCORD_SECRET_FILE: file };
+    const args = ['--import', PRELOAD, 'app/rotation.mjs'];
+    const running = promisify(execFile)(process.execPath, args, { cwd: directory, env, timeout: 100_000 });
+    await Promise.race([running, new Promise((resolve) => running.child.stdout?.once('data', resolve))]);
+    writeFileSync(file, await certified.createUser('rotating', 'write all'));
+    running.child.stdin?.end();
+    expect((await running).stdout).to.equal('connected\nafter\n');
+  });
 
   it('moves a copy of BullMQ that an earlier preload has loaded', async () => {
     const result = await run(['-r', './mailer/node_modules/bullmq', '-r', PRELOAD, 'app/backend.cjs']);

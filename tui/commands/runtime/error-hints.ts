@@ -15,8 +15,8 @@ const CLI_HINTS: Partial<Record<ErrorCode, Text | ((names: ReturnType<typeof fin
   NOT_ALLOWED: 'To make changes, run concord without --readonly.',
   UNKNOWN_WORD: LIST_COMMANDS_HINT,
   TLS_NEEDED:
-    'CONCORD_SECRET is unset or empty: set it, or start concord with --secret-file. An operator creates a secret with `user`. A node needs the cert, key and ca of its cluster.',
-  LOGIN_FAILED: advice`Start concord with the complete secret in --secret-file or CONCORD_SECRET. An operator can create a new secret with ${suggest('user NAME secret')}.`,
+    'CONCORD_SECRET is unset or empty: set it or CONCORD_SECRET_FILE, or start concord with --secret-file. An operator creates a secret with `user`. A node needs the cert, key and ca of its cluster.',
+  LOGIN_FAILED: advice`Start concord with the complete secret in --secret-file, CONCORD_SECRET_FILE or CONCORD_SECRET. An operator can create a new secret with ${suggest('user NAME secret')}.`,
   FORBIDDEN:
     'Ask an operator to grant the permission with `user`. Permissions apply to queues, locks, semaphores, keys and files by name.',
   NO_SUCH_USER: advice`Run ${suggest('users')} to list the users. To create a user, grant a permission, as in ${suggest('user NAME read all')}.`,

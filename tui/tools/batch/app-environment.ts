@@ -1,5 +1,7 @@
 /** The environment of an app, which leads it to the batch's cluster and to no other. */
+
 import { ENV_VAR_PREFIX } from '../../../protocol/config/settings.js';
+import { SECRET_VARIABLES } from '../../../protocol/secrets/secret-text.js';
 import type { GlobalOptions } from '../../config/global-options.js';
 import { withClusterVariables } from '../with-lock/cluster-variables.js';
 import type { BatchApp } from './batch.js';
@@ -29,7 +31,7 @@ export function createAppEnvironment(
   const selected = localAddresses === null ? options : withoutRemote;
   const isKept = (name: string) => {
     // Any secret other than the runner's own login is meant for another cluster.
-    if (name === 'CONCORD_SECRET') return localAddresses === null && options.login.by === 'variable';
+    if (SECRET_VARIABLES.includes(name)) return localAddresses === null && options.login.by === 'variable';
     if (name.startsWith(ENV_VAR_PREFIX)) return 'isOwnNode' in selected;
     return !name.startsWith('CONCORD_') || NEUTRAL_VARIABLE.test(name);
   };

@@ -7,7 +7,7 @@ import { setImmediate } from 'node:timers/promises';
 import { expect } from 'chai';
 import { generateSecret } from '../../../../protocol/secrets/secret.js';
 import { type SecretSource, SecretStore } from '../../../../protocol/secrets/secret-store.js';
-import { parseSecrets } from '../../../../protocol/secrets/secret-text.js';
+import { parseSecrets, SECRET_VARIABLES } from '../../../../protocol/secrets/secret-text.js';
 import { createLoginEnv } from '../../../../tui/config/login.js';
 
 const CLUSTER_IDENTITY = { tls_name: 'concord', authorityId: Buffer.alloc(16, 7) };
@@ -136,6 +136,31 @@ describe('--secret-file', () => {
     writeFileSync(file, NEXT_SECRET);
     await new Promise((resolve) => identity?.source?.refresh(resolve));
     expect(`${identity?.secret()}`).to.equal(NEXT_SECRET);
+  });
+
+  describe('replaced by CONCORD_SECRET_FILE', () => {
+    const logIn = () => createLoginEnv({ by: 'variable' }).env.network.identity;
+    const file = () => join(directory, 'from-variable');
+    beforeEach(() => {
+      writeFileSync(file(), SECRET);
+      process.env['CONCORD_SECRET_FILE'] = file();
+    });
+    afterEach(() => {
+      for (const name of SECRET_VARIABLES) delete process.env[name];
+    });
+
+    it('reads the file again for each connection', async () => {
+      const identity = logIn();
+      writeFileSync(file(), NEXT_SECRET);
+      await new Promise((resolve) => identity?.source?.refresh(resolve));
+      expect(`${identity?.secret()}`).to.equal(NEXT_SECRET);
+    });
+
+    it('fails if CONCORD_SECRET is set too, unless a flag names the file', () => {
+      process.env['CONCORD_SECRET'] = NEXT_SECRET;
+      expect(logIn).to.throw('CONCORD_SECRET and CONCORD_SECRET_FILE are both set');
+      expect(`${identityOf(file())?.secret()}`).to.equal(SECRET);
+    });
   });
 
   it('reads a FIFO once and keeps the secret for reconnects', async () => {

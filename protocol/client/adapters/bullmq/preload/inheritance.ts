@@ -3,6 +3,7 @@
  * otherwise its path. It replaces the package name, which a child in another directory could not resolve.
  */
 import type { WorkerOptions } from 'node:worker_threads';
+import { SECRET_VARIABLES } from '../../../../secrets/secret-text.js';
 
 type StartOptions = Pick<WorkerOptions, 'execArgv' | 'env'>;
 
@@ -47,10 +48,12 @@ export function preloadSandboxes(prototype: Sandbox, location: string): void {
 function extendOptions(options: StartOptions, location: string): StartOptions {
   const { execArgv, env, ...others } = options;
   const { CONCORD_NODES, CONCORD_SECRET = '', CONCORD_BULLMQ_TIMEOUT_MS = '' } = process.env;
-  const { CONCORD_BULLMQ_SAME_SERVERS = '', CONCORD_CLIENT_ID = '' } = process.env;
+  const { CONCORD_BULLMQ_SAME_SERVERS = '', CONCORD_CLIENT_ID = '', CONCORD_SECRET_FILE = '' } = process.env;
+  // The two variables exclude each other, and the application's choice comes first.
+  const hasOwnSecret = typeof env === 'object' && SECRET_VARIABLES.some((name) => env?.[name]);
   const variables = {
     CONCORD_NODES,
-    CONCORD_SECRET,
+    ...(!hasOwnSecret && { CONCORD_SECRET, CONCORD_SECRET_FILE }),
     CONCORD_CLIENT_ID,
     CONCORD_BULLMQ_TIMEOUT_MS,
     CONCORD_BULLMQ_SAME_SERVERS,

@@ -1,15 +1,26 @@
-/** Reads the file of `--secret-file`, which can also be a pipe or a descriptor that the shell has opened. */
+/** Reads a secret file, which can also be a pipe or a descriptor that the shell has opened. */
 import { closeSync, constants, fstatSync, openSync, readSync } from 'node:fs';
+import { resolve } from 'node:path';
 import { isatty } from 'node:tty';
-import { ConcordError } from '../../protocol/errors.js';
-import { describeSystemError } from '../../protocol/platform/system-error.js';
-import { redactSecrets, SECRET_BYTES_MAX } from '../../protocol/secrets/secret-text.js';
+import { ConcordError } from '../errors.js';
+import { describeSystemError } from '../platform/system-error.js';
+import { redactSecrets, SECRET_BYTES_MAX } from './secret-text.js';
 
 const READ_RETRY_DELAY_MS = 10;
 
 /** The contents of pipes and descriptors by path. They can be read only once, and are needed for every reconnect. */
 const pipeContentsByPath = new Map<string, Buffer>();
 const regularFilePaths = new Set<string>();
+
+/** Returns the absolute path in CONCORD_SECRET_FILE, or null. @throws ConcordError BAD_CONFIG */
+export function findSecretFileVariable(): string | null {
+  const { CONCORD_SECRET, CONCORD_SECRET_FILE } = process.env;
+  if (!CONCORD_SECRET_FILE) return null;
+  if (CONCORD_SECRET)
+    throw new ConcordError('BAD_CONFIG', 'CONCORD_SECRET and CONCORD_SECRET_FILE are both set: unset one of them');
+  // The process can change its directory before it reconnects.
+  return resolve(CONCORD_SECRET_FILE);
+}
 
 /** Reads a secret file, up to `SECRET_BYTES_MAX` + 1 bytes. @throws ConcordError BAD_CONFIG */
 export function readSecretFile(path: string): Buffer {
