@@ -54,6 +54,7 @@ export interface Requester {
   readonly number: number;
   /** The authenticated user. Undefined for nodes and if authentication is disabled, and then everything is allowed. */
   readonly user?: string | undefined;
+  readonly login?: Login | null;
   readonly address?: string;
   readonly origin?: ClientOrigin | undefined;
   readonly acceptsWakeups?: boolean;

@@ -70,6 +70,8 @@ export interface AdminHost extends ReplicaSource {
   reportQuorum(groups: readonly string[]): QuorumReport;
   /** Returns one page of the sessions whose IDs are greater than `after`. Only for the leader of group `c`. */
   listSessions(after: number): unknown;
+  /** Reports the clients that are connected to this node as `user`. */
+  listLogins(user: string, done: AdminResponder): void;
   /** Returns all matching metrics, or the page at `from`. @throws ConcordError INVALID if they exceed one response */
   metrics(pattern: string, from: number | null, user: string | undefined): unknown;
   /** Describes the placement of all shards, or explains that of the named queue. @throws ConcordError NOT_FOUNDED */
@@ -164,7 +166,8 @@ export class AdminHandler {
     else if (command === 'sessions') {
       requireLeader(host, COORDINATION_GROUP);
       respond(null, host.listSessions(u53.check(argument['after'] ?? 0)));
-    } else if (command === 'metrics') {
+    } else if (command === 'logins') host.listLogins(nameField.check(argument['user']), respond);
+    else if (command === 'metrics') {
       const pattern = nameField.check(argument['pattern'] ?? '');
       respond(null, host.metrics(pattern, orNull(u53).check(argument['from'] ?? null), client.user));
     } else if (command === 'ring') respond(null, host.describePlacement(nameField.check(argument['name'] ?? '')));

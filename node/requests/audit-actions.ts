@@ -98,7 +98,7 @@ function describeOperation(
 
 function describeAdmin({ word: command, argument }: MessageOf<'admin'>): AuditAction {
   const fields = new Map(typeof argument === 'object' && argument !== null ? Object.entries(argument) : []);
-  const isRoutine = command === 'findings' || (command === 'backup' && !fields.has('group'));
+  const isRoutine = command === 'findings' || command === 'logins' || (command === 'backup' && !fields.has('group'));
   const action = { action: command, request: '', isRoutine };
   if (command === 'certificate') {
     if (fields.size === 1 && fields.get('status') === true)

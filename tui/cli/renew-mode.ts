@@ -23,6 +23,7 @@ import {
 } from '../../protocol/tls/renewal.js';
 import { createSelfSigned } from '../../protocol/tls/self-signed.js';
 import type { GlobalOptions } from '../config/global-options.js';
+import { secretFileOf } from '../config/login.js';
 import { fetchTrustRoots } from '../health/certificate-authorities.js';
 import { createClusterHandle } from '../line-mode/line-mode.js';
 import { standardOutput } from '../line-mode/standard-streams.js';
@@ -62,7 +63,8 @@ export async function runRenew(
     if (options.readonly) throw new ConcordError('NOT_ALLOWED', 'certs renew is not allowed with --readonly');
     if (options.force && !options.yes) throw new ConcordError('USAGE', '--force applies only to `certs renew --yes`');
     const cluster = await handle.context.cluster();
-    const onTrusted = () => (login.by === 'secret' ? renewOwnSecret(cluster, login.file) : Promise.resolve());
+    const file = secretFileOf(login);
+    const onTrusted = () => (file === null ? Promise.resolve() : renewOwnSecret(cluster, file));
     return renewCertificate(cluster, secretTemplate.tls_name, options.yes, onTrusted, options.force);
   };
   return runAndReport('certs renew', options, standardOutput(), run, formatRenewal).finally(() => handle.close());
@@ -195,6 +197,12 @@ export async function renewOwnSecret(cluster: Cluster, file: string): Promise<vo
   const { current, next } = await fetchTrustRoots(cluster);
   const [first] = secrets;
   if (secrets.some(({ authorityId }) => authorityId.equals(next))) return;
+  const authorities = new Map((await listSecrets(cluster)).users).get(first.user) ?? [];
+  if (authorities.filter((id) => id === null || id === current.toString('hex')).length > 1)
+    throw new AdviceError(
+      'INVALID',
+      advice`${first.user} has two secrets, and one for the new certificate would revoke the older: finish that rotation with ${suggestInShell(`user ${first.user} forget`)}, then run the command again to resume the renewal`,
+    );
   // Check for write access first, because issuing a secret that cannot be saved could evict the one in use.
   accessSync(file, constants.W_OK);
   const newer = generateSecret(first.user, { tls_name: first.tls_name, authorityId: next });
@@ -214,7 +222,7 @@ function formatRenewal({ members, step }: RenewalResult): Text {
         ]
       : [
           `✓ the new certificate is in use on ${memberList}, and the old one is no longer trusted`,
-          advice`next, revoke each user's old secret, in case it was stolen: ${suggestInShell('user NAME forget')}`,
+          advice`next, revoke each user's old secret, in case it was stolen: ${suggestInShell('user NAME forget --yes')}`,
         ];
   return joinText(lines, '\n  ');
 }

@@ -3,6 +3,7 @@ import { addAbortListener } from 'node:events';
 import { ConcordError } from '../../protocol/errors.js';
 import { ownValue } from '../../protocol/util/records.js';
 import { clientOf } from '../commands/parser/client-prefix.js';
+import { addYesFlag } from '../commands/parser/confirm.js';
 import { isBlankLine, type ParsedCommand, tryParseCommand } from '../commands/parser/index.js';
 import { listKilled } from '../commands/runtime/prompt-clients.js';
 import type { Reply } from '../commands/runtime/reply.js';
@@ -383,6 +384,7 @@ export class CommandRunner {
     const reply = await this.#execute(queued, command);
     this.#commandByClient.delete(client);
     this.#finish(command.id, reply);
+    this.#askAboutLoss(queued, reply, command);
     this.#runNext();
   }
 
@@ -392,6 +394,7 @@ export class CommandRunner {
     const reply = await this.#execute(queued, command);
     this.#ahead.delete(command);
     this.#finish(command.id, reply, true);
+    this.#askAboutLoss(queued, reply, command);
     this.#runNext();
   }
 
@@ -452,7 +455,22 @@ export class CommandRunner {
       if (this.#hasDraft) this.#draftMeantFor = line;
     }
     this.#finish(id, reply);
+    this.#askAboutLoss(queued, reply, command);
     this.#runNext();
+  }
+
+  /**
+   * Some commands find out only in the cluster that they would take something away, and then fail without an effect.
+   * Their reply stays in the output, because the question can be too short for everything that it names.
+   */
+  #askAboutLoss(queued: QueuedLine, { error, parsed }: Reply, { controller }: RunningCommand): void {
+    const loss = error?.code === 'CONFIRM' ? error.details['loss'] : undefined;
+    if (loss === undefined || parsed === undefined || controller.signal.aborted || this.#store.get().question) return;
+    const line = addYesFlag(parsed);
+    const text = `${shortenLine(queued.line.trim())}: ${loss}`;
+    this.#ask({ purpose: 'run', text, line, lines: [] }, this.#queue, (isConfirmed) => {
+      if (isConfirmed) this.#queue.unshift({ ...queued, id: this.#addEntry(line), line, isConfirmed });
+    });
   }
 
   #execute({ line, selection }: WaitingLine, command: RunningCommand): Promise<Reply> {

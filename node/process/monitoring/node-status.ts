@@ -89,6 +89,8 @@ export interface SessionListingRow {
   /** The host name and the process ID that the client reported, or null. */
   readonly host: string | null;
   readonly pid: number | null;
+  /** `old` if the last keepalive did not use the user's newest secret. Null if `user` or `address` is. */
+  readonly secret: 'current' | 'old' | null;
 }
 
 export function buildNodeState(sources: StatusSources): NodeState {
@@ -318,7 +320,23 @@ export function listSessions(
     const locks = groups.locks.holdCountOf(id);
     const origin = { user: groups.sessions.userOf(id) || null, address: addresses?.addressOf(id) ?? null };
     const { host = null, pid = null } = groups.sessions.processOf(id) ?? {};
-    rows.push({ id, client, ...origin, node, ttl: ttl_ms, age, locks, inflight, silence: silence ?? null, host, pid });
+    const login = addresses?.loginOf(id);
+    const isNewest = login && groups.users.find(login.user)?.secretHashes[0]?.equals(login.hash);
+    const secret = login ? (isNewest ? 'current' : 'old') : null;
+    rows.push({
+      id,
+      client,
+      ...origin,
+      node,
+      ttl: ttl_ms,
+      age,
+      locks,
+      inflight,
+      silence: silence ?? null,
+      host,
+      pid,
+      secret,
+    });
   }
   return rows;
 }

@@ -38,6 +38,7 @@ import { CommandHandler, type CommandHost } from '../../requests/commands.js';
 import { Compactor } from '../../requests/compaction.js';
 import type { DataSearchHost } from '../../requests/data-search.js';
 import { InvitationHandler } from '../../requests/invitation.js';
+import { reportLogins } from '../../requests/logins.js';
 import { ReadHandler } from '../../requests/reads.js';
 import { recheckConnections } from '../../requests/recheck.js';
 import { Redirects } from '../../requests/redirects.js';
@@ -404,6 +405,11 @@ export class Subsystems {
       readMessages: ({ raft }, from) => this.messageRecorder.read(raft, from, now()),
       reportQuorum: (names) => buildQuorumReport(this, names),
       listSessions: (after) => listSessions(groups, options.id, after, this.sessionAddresses),
+      // A node that has not applied the newest secret yet would take the older one for it.
+      listLogins: (user, done) =>
+        groups.coordination.confirmRead(now() + READ_INDEX_WAIT_MS_MAX, (error) =>
+          done(error, error ?? reportLogins(groups.users, user, this.network.clients.all())),
+        ),
       metrics: (pattern, from, user) => {
         const omitsNames = isRestricted(groups.users, user);
         return from === null ? this.metrics.rows(pattern, omitsNames) : this.metrics.page(pattern, from, omitsNames);

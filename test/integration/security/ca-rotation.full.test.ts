@@ -149,9 +149,10 @@ describe('certificate rotation under load', () => {
 
       // Step 2: issue secrets for the new CA. Repeating the command must not invalidate the secret that is in use.
       await concord('user', 'worker', 'secret');
+      expect(await concord('user', 'worker', 'secret')).to.contain('would revoke the secret for the CA');
       const newSecrets = new Map<string, string>();
       for (const user of ['ann', 'worker']) {
-        newSecrets.set(user, extractSecret(await concord('user', user, 'secret')));
+        newSecrets.set(user, extractSecret(await concord('user', user, 'secret', '--yes')));
         storeSecrets(user, `${readFileSync(secretPathOf(user), 'utf8')}\n${newSecrets.get(user)}\n`);
       }
       expect(await concord('user', 'worker', 'forget')).to.contain('still needs the older secret');
@@ -165,7 +166,7 @@ describe('certificate rotation under load', () => {
 
       // Step 5: forget the old secrets.
       for (const [user, text] of newSecrets) {
-        expect(await concord('user', user, 'forget')).to.contain(`${user} may`);
+        expect(await concord('user', user, 'forget', '--yes')).to.contain(`${user} may`);
         await load.waitForProgress();
         storeSecrets(user, text);
       }

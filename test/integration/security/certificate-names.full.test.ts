@@ -233,7 +233,7 @@ describe('the name in the certificates of a cluster', () => {
     const file = join(directory, 'old.secret');
     writeFileSync(file, oldSecret, { mode: 0o600 });
     expect(run(CLI_PROGRAM, 'nodes', '--secret-file', file, '--timeout', '1s').output).to.include('a new secret');
-    expect(run(CLI_PROGRAM, 'user', 'app', 'forget').status).to.equal(0);
+    expect(run(CLI_PROGRAM, 'user', 'app', 'forget', '--yes').status).to.equal(0);
     await expectAccess(newSecret);
   });
 

@@ -115,6 +115,20 @@ describe('concord certs renew', () => {
     await expectRejection(cluster.client({ env: envWith(oldFiles), timeout_ms: 500 }), 'UNREACHABLE');
   });
 
+  it("does not revoke one of the operator's two secrets for the current certificate", async () => {
+    for (let i = 0; i < 2; i++) {
+      const ann = await connectAs('ann');
+      const secret = generateSecret('ben', { tls_name: TLS_NAME, authorityId: (await fetchTrustRoots(ann)).current });
+      await ann.command('user.set', ['ben', [['operate', '', '']], 2, null, 0]);
+      await addSecret(ann, secret);
+      if (i === 0) writeFileSync(join(directory, 'ben'), secret.text);
+    }
+    const operator = await connectAs('ben');
+    const renewal = renewCertificate(operator, TLS_NAME, false, () => renewOwnSecret(operator, join(directory, 'ben')));
+    expect((await expectRejection(renewal, 'INVALID')).message).to.contain('ben has two secrets');
+    await connectAs('ben');
+  });
+
   it('completes with force even if a user has no secret for the new certificate', async () => {
     const operator = await connectAs('ann');
     const onTrusted = () => renewOwnSecret(operator, join(directory, 'ann'));

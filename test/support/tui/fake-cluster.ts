@@ -130,10 +130,10 @@ export function parsedField(line: string): Pick<Reply, 'parsed'> {
 }
 
 /** Builds an error reply for an error code. */
-export function errorReply(command: string, code: ErrorCode, message?: string): Reply {
+export function errorReply(command: string, code: ErrorCode, message?: string, details = {}): Reply {
   const { definite, meaning } = CODES[code];
   const hint = cliHint({ code, ...CODES[code] });
-  const error = { code, message: message ?? meaning, definite, hint, details: {} };
+  const error = { code, message: message ?? meaning, definite, hint, details };
   const metadata = { node: null, group: null, term: null, index: null, ms: null };
   return { command, ok: false, result: null, error, ...metadata, ...parsedField(command) };
 }

@@ -103,6 +103,8 @@ export class TuiDriver {
 
   #execute(line: string, signal: AbortSignal): Promise<Reply> {
     this.executedLines.push(line);
+    if (line === 'user ann forget')
+      return Promise.resolve(errorReply(line, 'CONFIRM', undefined, { loss: 'it locks out app' }));
     if (!line.startsWith('wait')) return Promise.resolve(okReply(line, line === 'dequeue' ? 'a b' : 41));
     return new Promise((resolve) => {
       this.#finishCallbacks.push(() => resolve(okReply(line, 41)));

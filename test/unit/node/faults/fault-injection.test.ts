@@ -65,6 +65,7 @@ describe('fault injection', () => {
       loadBatch: unexpectedCall,
       checkpointIndex: unexpectedCall,
       status: unexpectedCall,
+      listLogins: unexpectedCall,
       listSessions: unexpectedCall,
       metrics: unexpectedCall,
       describePlacement: unexpectedCall,

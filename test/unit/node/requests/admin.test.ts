@@ -68,6 +68,7 @@ describe('admin requests', () => {
       },
       checkpointIndex: () => checkpoint,
       status: () => ({ node: self }),
+      listLogins: () => {},
       listSessions: () => ['rows'],
       metrics: (pattern) => [[`metric ${pattern}`, {}, 1]],
       describePlacement: (name) => ({ name }),

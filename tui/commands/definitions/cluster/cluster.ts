@@ -334,10 +334,10 @@ export const CLUSTER_COMMANDS = {
     section: 'cluster',
     synonyms: ['clients', 'who'],
     effect: 'reads',
-    returns: '[{id, client, user, address, node, ttl, age, locks, inflight, host, pid}]',
+    returns: '[{id, client, user, address, node, ttl, age, locks, inflight, host, pid, secret}]',
     help: 'list the sessions of clients and node caches',
     details:
-      "Each node's cache has a session, named cache:<node>. A client's near cache has one too, named near:<client name>.\n`user`: the user that logged in; null for a session without a login.\n`address`: the client's network address; null after a leader change, until the next keepalive.\n`ttl`, `age`: the session's time to live and its age, in milliseconds.\n`locks`: the number of locks that the session holds.\n`inflight`: the number of the session's commands that are waiting.\n`host`, `pid`: the host name and process ID that the client reported; null if the client or a node ran release 0.8.0 or earlier when the session was opened.",
+      "Each node's cache has a session, named cache:<node>. A client's near cache has one too, named near:<client name>.\n`user`: the user that logged in; null for a session without a login.\n`address`: the client's network address; null after a leader change, until the next keepalive.\n`ttl`, `age`: the session's time to live and its age, in milliseconds.\n`locks`: the number of locks that the session holds.\n`inflight`: the number of the session's commands that are waiting.\n`host`, `pid`: the host name and process ID that the client reported; null if the client or a node ran release 0.8.0 or earlier when the session was opened.\n`secret`: `old` if the client is logged in with the secret that `user <name> forget` would revoke, otherwise `current`; null if `user` or `address` is null, or if the leader runs release 0.10.0.",
     examples: ['sessions'],
     format: 'rows',
     run: (_, call) => listSessions(call, call.namedNode),

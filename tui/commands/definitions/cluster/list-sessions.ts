@@ -30,6 +30,7 @@ const SESSION_COLUMNS = [
   'inflight',
   'host',
   'pid',
+  'secret',
 ] as const;
 
 /** One row of the `sessions` table. A column is null if the cluster does not report it. */

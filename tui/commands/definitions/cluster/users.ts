@@ -29,6 +29,7 @@ import {
 } from '../../../health/certificate-authorities.js';
 import { AdviceError, advice, suggest } from '../../../syntax/advice.js';
 import { defineCommand } from '../define-command.js';
+import { describeForgetLoss, describeGrantLoss, describeRemovalLoss, describeSecretLoss } from './user-losses.js';
 
 const SECRETS_MAX = USER_SERVICE.limits.secrets_max.value;
 
@@ -89,7 +90,7 @@ export const USER_COMMANDS = {
       {
         name: 'what',
         kind: 'texts',
-        help: 'resources: `queue=`, `lock=`, `sem=`, `key=` or `file=` followed by a name with * as a wildcard, or `all`',
+        help: 'resources: `queue=`, `lock=`, `sem=`, `key=` or `file=` followed by a name with * as a wildcard, or `all`; further permissions can follow',
         optional: true,
         placeholder: 'resource...',
       },
@@ -105,9 +106,12 @@ export const USER_COMMANDS = {
     returns: '{user, may, secrets, secret, authority, removed?}',
     help: 'create a user, set permissions, or rotate a secret',
     details:
-      "Everything that is not granted is denied. Granting permissions to an existing user replaces the user's previous permissions. A new user gets a secret, which is shown once and cannot be retrieved later. Clients pass the secret in CONCORD_SECRET or in a file.",
+      "Everything that is not granted is denied. Granting permissions to an existing user replaces the user's previous permissions. A new user gets a secret, which is shown once and cannot be retrieved later. Clients pass the secret in CONCORD_SECRET, or in the file that CONCORD_SECRET_FILE names.\nA command that would take something away names it, and needs a confirmation (`--yes`): a grant that omits a permission of the user, `secret` if the user already has two secrets, and `forget` if a client is connected with the older secret or a node cannot be asked.",
     examples: [
       'user resizer write queue=jobs* key=img:* read key=conf:*',
+      'user shop produce queue=invoices',
+      'user billing consume queue=invoices produce queue=mail',
+      'user prometheus monitor',
       'user ann operate',
       'user nightly backup',
       'user resizer secret',
@@ -118,8 +122,9 @@ export const USER_COMMANDS = {
     },
     // Put the secret on its own line, so that the screen does not truncate it.
     screenResult: (result: UserResult) => ({ text: formatUser(result, '\n') }),
-    run: ({ arguments: { name, action, what = [] }, flags: { authority } }, call) =>
-      changeUser(name, action, what, authority, call),
+    run: ({ arguments: { name, action, what = [] }, flags }, call) =>
+      changeUser(name, action, what, { authority: flags.authority, isConfirmed: 'yes' in flags }, call),
+    describeLoss: ({ arguments: { name } }, call) => describeRemovalLoss(name, call),
   }),
 } as const;
 
@@ -146,7 +151,7 @@ async function changeUser(
   name: string,
   action: string,
   resources: readonly string[],
-  authority: string | undefined,
+  { authority, isConfirmed }: { readonly authority: string | undefined; readonly isConfirmed: boolean },
   call: CommandCall,
 ): Promise<CommandOutcome<UserResult>> {
   const { secretTemplate } = call;
@@ -168,17 +173,24 @@ async function changeUser(
     const [may, secrets] = receipt.value;
     return { user: name, may: describePermissions(unpackPermissions(may)), secrets, secret: null, authority: null };
   };
+  const requireConfirmation = async (describeLoss: () => Promise<string | null>) => {
+    const loss = isConfirmed ? null : await describeLoss();
+    if (loss !== null)
+      throw new ConcordError('CONFIRM', `the command requires confirmation: ${loss}`, { details: { loss } });
+  };
   const issueSecret = async (isNewUser: boolean) => {
     const caStatus = await fetchAuthorityStatus(cluster, options);
     const { currentCaId, nextCaId, nodes } = caStatus;
     const targetCa = authority === undefined ? (nextCaId ?? currentCaId) : findAuthority(caStatus, authority);
+    const replaces = targetCa !== currentCaId || nextCaId !== null;
+    await requireConfirmation(() => describeSecretLoss(name, caStatus, replaces ? targetCa : null, call));
     const generate = (id: string) =>
       generateSecret(name, { tls_name: secretTemplate.tls_name, authorityId: Buffer.from(id, 'hex') });
     // A new user must be able to connect both before and after the CA rotation.
     const currentCaSecrets = isNewUser && targetCa !== currentCaId ? [generate(currentCaId)] : [];
     for (const oldSecret of currentCaSecrets) await addSecret(cluster, oldSecret, false, options);
     const secret = generate(targetCa);
-    const receipt = await addSecret(cluster, secret, targetCa !== currentCaId || nextCaId !== null, options);
+    const receipt = await addSecret(cluster, secret, replaces, options);
     return outcomeOf(receipt, {
       ...toUserResult(receipt),
       secret: [...currentCaSecrets, secret].map(({ text }) => text).join('\n'),
@@ -198,9 +210,14 @@ async function changeUser(
     });
   }
   if (action === 'secret') return issueSecret(false);
-  if (action === 'forget') preventLockout(name, await fetchAuthorityStatus(cluster, options));
+  if (action === 'forget') {
+    const caStatus = await fetchAuthorityStatus(cluster, options);
+    preventLockout(name, caStatus);
+    await requireConfirmation(() => describeForgetLoss(name, caStatus, call));
+  }
   const permissions = action === 'forget' ? null : parsePermissions([action, ...resources]);
   if (typeof permissions === 'string') throw new ConcordError('USAGE', permissions);
+  if (permissions !== null) await requireConfirmation(() => describeGrantLoss(name, permissions, call));
   const rights = permissions && packPermissions(permissions);
   const secrets = action === 'forget' ? SECRETS_MAX - 1 : SECRETS_MAX;
   const receipt = await cluster.command('user.set', SET_USER_PARAMS.toTuple({ name, rights, secrets }), options);

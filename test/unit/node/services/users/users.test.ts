@@ -2,6 +2,7 @@
 import { expect } from 'chai';
 import { encodeCommandEntry } from '../../../../../node/engine/log-entries.js';
 import { Tables } from '../../../../../node/engine/tables/tables.js';
+import { checkArgumentVersion } from '../../../../../node/requests/version-check.js';
 import { createCoordinationMachine } from '../../../../../node/state-machine/create-machines.js';
 import { decode, encode } from '../../../../../protocol/encoding/codec.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../../../../protocol/schema/operations.js';
@@ -75,23 +76,37 @@ describe('user service', () => {
     expect(users.verifySecret('nobody', firstHash)).to.equal(false);
   });
 
-  it('accepts the backup permission only after the switch to the rules of 0.3.0', () => {
-    const { machine: fresh } = createCoordinationMachine();
-    const apply = (entryIndex: number, version: number, session: number, name: OperationName, argument: unknown) => {
-      const position = { group: 'c', session, lane: entryIndex - 1, confirmed: 0, deadline_ms: 0, name: '', fence: '' };
-      const envelope = { ...position, principal: '', operation: OPERATIONS[name].number, body: encode(argument) };
-      return fresh.applyEntry(encodeCommandEntry(encodeEnvelope(envelope)), {
-        index: entryIndex,
-        term: 1,
-        time: 0,
-        version,
-      }).outcome;
-    };
-    const nightly = ['nightly', [['backup', '', '']], 0, null, 0];
-    apply(1, 3, 0, 'session.open', ['operator', 10_000]);
-    expect(apply(2, 3, 1, 'user.set', nightly)).to.deep.equal(apply(3, 3, 1, 'user.set', ['malformed']));
-    expect(apply(4, 4, 1, 'user.set', nightly)?.form).to.equal('result');
-  });
+  for (const [permission, since] of [
+    [['backup', '', ''], 4],
+    [['produce', 'queue', 'jobs'], 11],
+    [['consume', 'queue', 'jobs'], 11],
+    [['monitor', '', ''], 11],
+  ] as const)
+    it(`rejects the permission ${permission[0]} under rules ${since - 1}, and accepts it after the switch`, () => {
+      const { machine: fresh } = createCoordinationMachine();
+      const apply = (entryIndex: number, version: number, session: number, name: OperationName, argument: unknown) => {
+        const position = {
+          group: 'c',
+          session,
+          lane: entryIndex - 1,
+          confirmed: 0,
+          deadline_ms: 0,
+          name: '',
+          fence: '',
+        };
+        const envelope = { ...position, principal: '', operation: OPERATIONS[name].number, body: encode(argument) };
+        return fresh.applyEntry(encodeCommandEntry(encodeEnvelope(envelope)), {
+          index: entryIndex,
+          term: 1,
+          time: 0,
+          version,
+        }).outcome;
+      };
+      const user = ['ann', [permission], 0, null, 0];
+      apply(1, since - 1, 0, 'session.open', ['operator', 10_000]);
+      expect(apply(2, since - 1, 1, 'user.set', user)).to.deep.equal(apply(3, since - 1, 1, 'user.set', ['malformed']));
+      expect(apply(4, since, 1, 'user.set', user)?.form).to.equal('result');
+    });
 
   it('rejects a new user without permissions, with an invalid name or with an invalid hash', () => {
     expect(runCommand('user.set', ['new', null, 0, firstHash, 0])).to.equal('NO_SUCH_USER');
@@ -144,5 +159,21 @@ describe('user service', () => {
     expect(runCommand('user.remove', ['resizer'])).to.equal('resizer');
     expect(runCommand('user.remove', ['resizer'])).to.equal(null);
     expect(users.find('resizer')).to.equal(undefined);
+  });
+});
+
+describe('a grant while a member runs release 0.10.0', () => {
+  const replica = { findOutdatedMember: (version: number) => (version > 10 ? 'n3' : '') };
+  const refusalOf = (permission: readonly string[]) =>
+    checkArgumentVersion(replica, OPERATIONS['user.set'].number, encode(['ann', [permission], 0, null, 0]))?.message;
+
+  it('is refused with the member to upgrade only if it has produce, consume or monitor', () => {
+    for (const permission of [
+      ['produce', 'queue', 'jobs'],
+      ['consume', 'queue', 'jobs'],
+      ['monitor', '', ''],
+    ])
+      expect(refusalOf(permission)).to.match(/^n3 is not known to run a release .*: upgrade that node first$/);
+    expect(refusalOf(['write', 'queue', 'jobs'])).to.equal(undefined);
   });
 });

@@ -331,6 +331,7 @@ describe('CLI cluster commands', () => {
       inflight: 0,
       host: null,
       pid: null,
+      secret: null,
     };
     expect(await runForResult(context, 'sessions')).to.deep.equal([row]);
     expect(await runForResult(context, 'session 14')).to.deep.equal(row);
