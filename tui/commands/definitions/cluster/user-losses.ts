@@ -3,7 +3,7 @@ import { listUsers } from '../../../../protocol/client/admin/listings.js';
 import { ConcordError } from '../../../../protocol/errors.js';
 import type { LoginReport } from '../../../../protocol/schema/logins.js';
 import { formatPermissions, type Permission } from '../../../../protocol/schema/primitives/permissions.js';
-import { unpackPermissions } from '../../../../protocol/schema/services/users.js';
+import { USER_ROW, unpackPermissions } from '../../../../protocol/schema/services/users.js';
 import { isPatternWithin } from '../../../../protocol/util/glob-sets.js';
 import type { CommandCall } from '../../../connection/command-call.js';
 import { type AuthorityStatus, shortCaId } from '../../../health/certificate-authorities.js';
@@ -21,7 +21,7 @@ export async function describeGrantLoss(
   call: CommandCall,
 ): Promise<string | null> {
   const { rows } = await listUsers(await call.cluster(), '', call.callOptions(call.node));
-  const [, current = []] = rows.find(([name]) => name === user) ?? [];
+  const current = rows.map((row) => USER_ROW.toFields(row)).find(({ name }) => name === user)?.permissions ?? [];
   const lost = findLostPermissions(unpackPermissions(current), granted);
   if (lost.length === 0) return null;
   return `${user} would lose \`${formatPermissions(lost)}\`, because a grant replaces all permissions. List every permission that ${user} should keep`;
