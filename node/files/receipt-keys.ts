@@ -92,7 +92,10 @@ export class ReceiptKeys {
   #add(packed: Buffer): void {
     const added = unpackKeys(packed).filter((key) => !this.#keys.some((known) => known.equals(key)));
     if (added.length === 0) return;
-    this.#keys = [...this.#keys, ...added].sort((a, b) => b.compare(a)).slice(0, RECEIPT_KEYS_MAX);
+    // Sorting by the random part too would make simulated runs differ.
+    this.#keys = [...this.#keys, ...added]
+      .sort((a, b) => b.readUIntBE(0, TIME_BYTES) - a.readUIntBE(0, TIME_BYTES))
+      .slice(0, RECEIPT_KEYS_MAX);
     this.#save();
   }
 

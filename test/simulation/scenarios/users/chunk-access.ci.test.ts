@@ -190,6 +190,20 @@ describe('file chunks of restricted users', () => {
     expect((await cluster.result(buffer(download))).equals(data)).to.equal(true);
   });
 
+  it('applies each append once while random nodes crash and restart', async () => {
+    const random = cluster.streams.get('crashes');
+    const pieces = Array.from({ length: 16 }, (_, i) => pseudoRandomBytes(i % 8 === 0 ? CHUNK_BYTES : 100, i));
+    for (const piece of pieces) {
+      const appended = ann.files.append('ann/log', piece);
+      await cluster.advance(random.uint32() % 20);
+      const victim = cluster.ids[random.uint32() % cluster.ids.length] as string;
+      cluster.kill(victim);
+      cluster.start(victim);
+      await cluster.result(appended);
+    }
+    await expectContents('ann/log', Buffer.concat(pieces));
+  });
+
   /** Runs `disturb` in the middle of an upload, and before the download of a file that has since moved. */
   async function expectTransfersToSurvive(disturb: () => Promise<void>): Promise<void> {
     await cluster.result(operator.files.put('ann/old', LARGE));
