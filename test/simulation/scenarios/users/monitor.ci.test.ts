@@ -145,7 +145,9 @@ describe('a user with the permission `monitor`', () => {
     });
 
   it('sees the counts of a queue', async () => {
-    expect((await run('queue jobs')).result).to.include({ dead: 1, completed: 1, workers: 1 });
+    const { result } = await run('queue jobs');
+    expect(result).to.include({ dead: 1, completed: 1, workers: 1 });
+    expect(result).to.have.property('bytes').above(0);
   });
 
   for (const [line, permission] of [
