@@ -46,7 +46,7 @@ export const SCREEN_COMMANDS = {
     ...screenOnly('rewind'),
     help: 'rewind the screen, or return to the live view',
     details:
-      'Has the same effect as F9. While the screen is rewound, Up and Down go to the previous and next event, and Left and Right move by 0.1 s. In a replay, `rewind` goes to the end of the recording.',
+      'Has the same effect as F9. While the screen is rewound, Up and Down go to the previous and next event, and Left and Right move by 0.1 s, or by one message in the Raft panel. In a replay, `rewind` goes to the end of the recording.',
     examples: ['rewind'],
   }),
   replay: defineCommand({
@@ -57,7 +57,7 @@ export const SCREEN_COMMANDS = {
     changesOnlyView: true,
     help: 'play back a recording made by `save` or by a drill',
     details:
-      'Up and Down go to the previous and next event, and Left and Right move by 0.1 s. Esc or `exit` returns to your cluster.',
+      'Up and Down go to the previous and next event, and Left and Right move by 0.1 s, or by one message in the Raft panel. Esc or `exit` returns to your cluster.',
     examples: ['replay', 'replay outage.recording'],
   }),
   browse: defineCommand({
