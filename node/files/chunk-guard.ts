@@ -1,12 +1,12 @@
 /**
  * Keeps a restricted user, who may not read all files, from using a chunk by its hash alone. Such a user needs a
- * receipt: a node's signed statement that the user has sent the chunk, or that it belongs to a path.
+ * voucher: a node's signed statement that the user has sent the chunk, or that it belongs to a path.
  */
 import { createHmac, timingSafeEqual } from 'node:crypto';
 import { decode } from '../../protocol/encoding/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { findOperation } from '../../protocol/schema/operations.js';
-import { HASH_BYTES, RECEIPT_BYTES } from '../../protocol/schema/services/files.js';
+import { HASH_BYTES, VOUCHER_BYTES } from '../../protocol/schema/services/files.js';
 import { deleteOldest } from '../../protocol/util/maps.js';
 import type { Envelope } from '../../protocol/wire/envelope.js';
 import type { MessageOf } from '../../protocol/wire/messages.js';
@@ -15,24 +15,24 @@ import type { FileService } from '../services/files/file-service.js';
 import { hashToBuffer, hashToString, type VersionRow } from '../services/files/rows.js';
 import type { ChunkCallback } from './chunk-fetcher.js';
 import { CHUNK_BYTES, type ChunkHash, type ChunkRequest, hashChunk, hasIndex } from './chunks.js';
-import { KEY_ID_BYTES, type ReceiptKeys, type ReceiptKeysHost } from './receipt-keys.js';
+import { KEY_ID_BYTES, type VoucherKeys, type VoucherKeysHost } from './voucher-keys.js';
 
 /** A version can be deleted between its lookup and `file_open`, so a node remembers this many for this long. */
 const DELETED_VERSIONS_MAX = 10_000;
 const DELETED_VERSION_MS_MAX = 600_000;
-/** Maximum number of receipts that one request signs or verifies in one loop iteration. */
-const RECEIPTS_PER_ITERATION_MAX = 128;
+/** Maximum number of vouchers that one request signs or verifies in one loop iteration. */
+const VOUCHERS_PER_ITERATION_MAX = 128;
 
 const EMPTY_ROOT = hashChunk(Buffer.alloc(0));
-const NO_RECEIPT = Buffer.alloc(RECEIPT_BYTES);
+const NO_VOUCHER = Buffer.alloc(VOUCHER_BYTES);
 
-/** What a receipt states about a hash. A root names other chunks at another size, so `staged` includes the size. */
+/** What a voucher states about a hash. A root names other chunks at another size, so `staged` includes the size. */
 type Statement =
   | readonly [kind: 'sent', user: string]
   | readonly [kind: 'opened', user: string, path: string]
   | readonly [kind: 'staged', user: string, path: string, size: number];
 
-export interface ChunkGuardHost extends ReceiptKeysHost {
+export interface ChunkGuardHost extends VoucherKeysHost {
   readonly self: string;
   metadata(): FileService | null;
   hasUsers(): boolean;
@@ -54,12 +54,12 @@ interface ChunkGuardTools {
 
 export class ChunkGuard {
   readonly #host: ChunkGuardHost;
-  readonly #keys: ReceiptKeys;
+  readonly #keys: VoucherKeys;
   readonly #tools: ChunkGuardTools;
   /** By version number, in the order of deletion. */
   readonly #deleted = new Map<number, { path: string; root: ChunkHash; size: number; time: number }>();
 
-  constructor(host: ChunkGuardHost, keys: ReceiptKeys, tools: ChunkGuardTools) {
+  constructor(host: ChunkGuardHost, keys: VoucherKeys, tools: ChunkGuardTools) {
     this.#host = host;
     this.#keys = keys;
     this.#tools = tools;
@@ -80,13 +80,13 @@ export class ChunkGuard {
     }
   }
 
-  /** Returns an error if the valid command would give a path contents for which `user` has no receipt. */
+  /** Returns an error if the valid command would give a path contents for which `user` has no voucher. */
   checkCommit(user: string | undefined, { operation, body }: Envelope): ConcordError | undefined {
     const declared = user === undefined ? undefined : findOperation(operation)?.operation;
-    if (declared?.staged === undefined || !this.isRestricted(user) || !this.#host.areReceiptsRequired()) return;
-    const { path, root, size, receipt } = declared.staged(decode(body));
-    const error = this.#verify(receipt ?? NO_RECEIPT, root, [['staged', user, path, size]]);
-    return error && receiptNeededError(user, `the commit of ${path}`);
+    if (declared?.staged === undefined || !this.isRestricted(user) || !this.#host.areVouchersRequired()) return;
+    const { path, root, size, voucher } = declared.staged(decode(body));
+    const error = this.#verify(voucher ?? NO_VOUCHER, root, [['staged', user, path, size]]);
+    return error && voucherNeededError(user, `the commit of ${path}`);
   }
 
   /** Decides on the request of a restricted user, who has the permissions that the request itself needs. */
@@ -116,7 +116,7 @@ export class ChunkGuard {
         return;
       case 'file_chunk':
         this.#keys.withNewest(() => {
-          const error = this.#verify(message.receipt, message.hash, chunkStatements(user, message.path));
+          const error = this.#verify(message.voucher, message.hash, chunkStatements(user, message.path));
           if (error === undefined) request.allow();
           else request.reject(error);
         });
@@ -131,12 +131,12 @@ export class ChunkGuard {
         );
         return;
       default:
-        if (this.#host.areReceiptsRequired()) request.reject(receiptNeededError(user, message.kind));
+        if (this.#host.areVouchersRequired()) request.reject(voucherNeededError(user, message.kind));
         else request.allow();
     }
   }
 
-  /** Appends the receipt for `file.put` to the response, unless a member could not apply such a command. */
+  /** Appends the voucher for `file.put` to the response, unless a member could not apply such a command. */
   #allowStaging(
     user: string,
     path: string,
@@ -145,7 +145,7 @@ export class ChunkGuard {
   ): void {
     this.#keys.withNewest((key) =>
       request.allow((staged) => {
-        if (!Array.isArray(staged) || !this.#host.areReceiptsRequired()) return staged;
+        if (!Array.isArray(staged) || !this.#host.areVouchersRequired()) return staged;
         const [root, size] = fileOf(staged);
         return [...staged, sign(key, root, ['staged', user, path, size])];
       }),
@@ -154,23 +154,23 @@ export class ChunkGuard {
 
   #verifyFile(
     user: string,
-    { path, root, size, receipts }: MessageOf<'file_spread'>,
+    { path, root, size, vouchers }: MessageOf<'file_spread'>,
     done: (error: ConcordError | undefined) => void,
   ): void {
-    const receiptAt = (i: number) => receipts.subarray(i * RECEIPT_BYTES, (i + 1) * RECEIPT_BYTES);
+    const voucherAt = (i: number) => vouchers.subarray(i * VOUCHER_BYTES, (i + 1) * VOUCHER_BYTES);
     const isEmpty = size === 0 && hashToString(root) === EMPTY_ROOT;
-    if (isEmpty || this.#verify(receiptAt(0), root, [['staged', user, path, size]]) === undefined) {
+    if (isEmpty || this.#verify(voucherAt(0), root, [['staged', user, path, size]]) === undefined) {
       done(undefined);
       return;
     }
     const statements = chunkStatements(user, path);
     // The root comes first, because reading a foreign index would reveal that it exists.
-    const rootError = this.#verify(receiptAt(0), root, statements);
+    const rootError = this.#verify(voucherAt(0), root, statements);
     if (rootError !== undefined) done(rootError);
     else
       this.#readIndex(root, size, (index) => {
         if (index instanceof ConcordError) done(index);
-        else this.#visitHashes(index, (hash, i) => this.#verify(receiptAt(i + 1), hash, statements), done);
+        else this.#visitHashes(index, (hash, i) => this.#verify(voucherAt(i + 1), hash, statements), done);
       });
   }
 
@@ -233,7 +233,7 @@ export class ChunkGuard {
     from = 0,
   ): void {
     const count = hashes.length / HASH_BYTES;
-    const end = Math.min(count, from + RECEIPTS_PER_ITERATION_MAX);
+    const end = Math.min(count, from + VOUCHERS_PER_ITERATION_MAX);
     let error: ConcordError | undefined;
     for (let i = from; i < end && error === undefined; i++)
       error = visit(hashes.subarray(i * HASH_BYTES, (i + 1) * HASH_BYTES), i);
@@ -241,14 +241,14 @@ export class ChunkGuard {
     else this.#tools.defer(() => this.#visitHashes(hashes, visit, done, end));
   }
 
-  /** Returns an error unless the receipt makes one of the statements about the hash. */
-  #verify(receipt: Buffer, hash: Buffer, statements: readonly Statement[]): ConcordError | undefined {
-    if (receipt.length === RECEIPT_BYTES && !receipt.equals(NO_RECEIPT)) {
-      const key = this.#keys.find(receipt);
+  /** Returns an error unless the voucher makes one of the statements about the hash. */
+  #verify(voucher: Buffer, hash: Buffer, statements: readonly Statement[]): ConcordError | undefined {
+    if (voucher.length === VOUCHER_BYTES && !voucher.equals(NO_VOUCHER)) {
+      const key = this.#keys.find(voucher);
       // Clients retry NO_COPY, and by then a peer has sent the key.
       if (key === undefined)
-        return new ConcordError('NO_COPY', `${this.#host.self} lacks the key of a receipt: repeat the file transfer`);
-      if (statements.some((statement) => timingSafeEqual(sign(key, hash, statement), receipt))) return undefined;
+        return new ConcordError('NO_COPY', `${this.#host.self} lacks the key of a voucher: repeat the file transfer`);
+      if (statements.some((statement) => timingSafeEqual(sign(key, hash, statement), voucher))) return undefined;
     }
     return new ConcordError(
       'FORBIDDEN',
@@ -266,14 +266,14 @@ function chunkStatements(user: string, path: string): Statement[] {
 
 function sign(key: Buffer, hash: Buffer, statement: Statement): Buffer {
   const mac = createHmac('sha256', key).update(hash).update(JSON.stringify(statement)).digest();
-  return Buffer.concat([key.subarray(0, KEY_ID_BYTES), mac], RECEIPT_BYTES);
+  return Buffer.concat([key.subarray(0, KEY_ID_BYTES), mac], VOUCHER_BYTES);
 }
 
-/** The detail makes a current client repeat the request with receipts, so only earlier clients show the message. */
-function receiptNeededError(user: string, subject: string): ConcordError {
+/** The detail makes a current client repeat the request with vouchers, so only earlier clients show the message. */
+function voucherNeededError(user: string, subject: string): ConcordError {
   return new ConcordError(
     'FORBIDDEN',
     `${subject} was refused and had no effect: user ${user} may not read all files, so a hash alone gives no access. Upgrade the client to Concord 0.11.0 or later`,
-    { details: { user, needs_receipt: true } },
+    { details: { user, needs_voucher: true } },
   );
 }

@@ -42,11 +42,11 @@ import { LocalChunks, type LocalChunksHost } from './local-chunks.js';
 import { MaintenanceScheduler } from './maintenance-scheduler.js';
 import { PackRewriter } from './pack-rewriter.js';
 import { PeerChunks, type PeerChunksHost } from './peer-chunks.js';
-import { ReceiptKeys } from './receipt-keys.js';
 import { RemovedVersions } from './removed-versions.js';
 import { Scrubber } from './scrubber.js';
 import type { FileSettings } from './settings.js';
 import { VersionSync, type VersionSyncHost } from './version-sync.js';
+import { VoucherKeys } from './voucher-keys.js';
 
 /** Maximum number of file versions that the census recounts in one loop iteration. */
 const COUNTED_VERSIONS_MAX = 1000;
@@ -96,7 +96,7 @@ export class NodeFiles {
   #knownPeers = '';
   /** The store's count of corrupt copies when the last check of all versions began. */
   #checkedCorruptCount = 0;
-  readonly #receiptKeys: ReceiptKeys;
+  readonly #voucherKeys: VoucherKeys;
   readonly guard: ChunkGuard;
   readonly admin: FileAdmin;
   readonly reclaimer: ChunkReclaimer;
@@ -120,8 +120,8 @@ export class NodeFiles {
     });
     const { timers } = this.#peers;
     const defer = (task: () => void) => timers.defer(task);
-    this.#receiptKeys = new ReceiptKeys(env.files, directory, this.#peers, host);
-    this.guard = new ChunkGuard(host, this.#receiptKeys, {
+    this.#voucherKeys = new VoucherKeys(env.files, directory, this.#peers, host);
+    this.guard = new ChunkGuard(host, this.#voucherKeys, {
       defer,
       readChunk: (hash, done) => this.readChunk(hash, done),
     });
@@ -244,7 +244,7 @@ export class NodeFiles {
     if (peers === this.#knownPeers) return;
     this.#knownPeers = peers;
     this.sync.retryMissing();
-    this.#receiptKeys.onPeersChanged();
+    this.#voucherKeys.onPeersChanged();
   }
 
   /**
@@ -381,12 +381,12 @@ export class NodeFiles {
         this.#serveStage(message, respond, reject);
         return;
       case 'file_open':
-        // The guard has answered the users who need receipts.
+        // The guard has answered the users who need vouchers.
         respond(Buffer.alloc(0));
         return;
       case 'chunk_keys':
-        // An operator who had the keys could still sign receipts after losing `operate`.
-        if (client.user === undefined) this.#receiptKeys.merge(message.keys, respond);
+        // An operator who had the keys could still sign vouchers after losing `operate`.
+        if (client.user === undefined) this.#voucherKeys.merge(message.keys, respond);
         else reject(new ConcordError('FORBIDDEN', 'only nodes can send chunk_keys'));
         return;
       default:

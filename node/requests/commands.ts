@@ -28,7 +28,7 @@ export interface CommandHost extends SchedulerHost {
   /** Checks preconditions outside the log, such as file chunks. If there are none, returns false and skips `done`. */
   verifyPreconditions(command: Envelope, done: (error: ConcordError | null) => void): boolean;
   /** Returns an error if the valid command names file contents to which the user has not proved their access. */
-  checkReceipt?(user: string | undefined, command: Envelope): ConcordError | undefined;
+  checkVoucher?(user: string | undefined, command: Envelope): ConcordError | undefined;
   /** Wraps the client of a command. Responding through the wrapper lets the node observe the outcome. */
   observeOutcome?(client: Requester, command: Envelope): Requester;
 }
@@ -83,7 +83,7 @@ export class CommandHandler {
       validateArgument(envelope.operation, envelope.body) ??
       checkArgumentVersion(replica, envelope.operation, envelope.body) ??
       checkReservedLock(envelope) ??
-      this.#host.checkReceipt?.(client.user, envelope) ??
+      this.#host.checkVoucher?.(client.user, envelope) ??
       this.#checkSchedule(envelope, replica);
     if (invalid === undefined && envelope.operation === QUEUE_BATCH)
       this.#acceptBatch(client, message, envelope, replica, denial);

@@ -17,7 +17,7 @@ import {
   u53,
 } from '../encoding/fields.js';
 import { LIMITS } from '../limits.js';
-import { FILE_DURABILITY_LEVELS, FILE_SERVICE, HASH_FIELD, RECEIPT_BYTES } from '../schema/services/files.js';
+import { FILE_DURABILITY_LEVELS, FILE_SERVICE, HASH_FIELD, VOUCHER_BYTES } from '../schema/services/files.js';
 
 /** Sent in every hello. Peers and clients with another protocol version are refused. */
 export const PROTOCOL_VERSION = 1;
@@ -44,9 +44,9 @@ export const OVERDUE_SESSIONS_MAX = 10_000;
 /** With this many IDs, `waits_verify` is still a light request. */
 export const VERIFIED_WAITS_MAX = 256;
 export const CUT_CLIENTS_MAX = 256;
-export const RECEIPT_KEY_BYTES = 44;
+export const VOUCHER_KEY_BYTES = 44;
 /** At this limit, nodes drop the oldest key. Only a node that has no key creates one. */
-export const RECEIPT_KEYS_MAX = 64;
+export const VOUCHER_KEYS_MAX = 64;
 /** The chunks of the largest file, including its index. */
 const FILE_CHUNKS_MAX = FILE_SERVICE.limits.file_bytes_max.value / FILE_SERVICE.limits.chunk_bytes_max.value + 1;
 
@@ -207,8 +207,8 @@ export const MESSAGES = {
    */
   chunk_piece: message(31, 'client', { correlation, hash: HASH_FIELD }),
   /**
-   * Returns the receipts for the root of a file version and for `count` of its chunks from position `first`, each after
-   * its hash. Send this and the next two messages only after a failure with the detail `needs_receipt`.
+   * Returns the vouchers for the root of a file version and for `count` of its chunks from position `first`, each after
+   * its hash. Send this and the next two messages only after a failure with the detail `needs_voucher`.
    */
   file_open: message(83, 'client', {
     correlation,
@@ -218,17 +218,17 @@ export const MESSAGES = {
     first: u32,
     count: u32,
   }),
-  /** Like `chunk_read` with `fetch`, for a user who needs receipts. */
+  /** Like `chunk_read` with `fetch`, for a user who needs vouchers. */
   file_chunk: message(84, 'client', {
     correlation,
     deadline_ms: u32,
     path: text(FILE_SERVICE.limits.path_bytes_max.value),
     hash: HASH_FIELD,
-    receipt: bytes(RECEIPT_BYTES),
+    voucher: bytes(VOUCHER_BYTES),
   }),
   /**
-   * Like `chunks_spread`, for a user who needs receipts. `receipts` has that of the root and those of the chunks in its
-   * index, or only the receipt of an earlier staging. The response ends with the receipt for `file.put`.
+   * Like `chunks_spread`, for a user who needs vouchers. `vouchers` has that of the root and those of the chunks in its
+   * index, or only the voucher of an earlier staging. The response ends with the voucher for `file.put`.
    */
   file_spread: message(85, 'client', {
     correlation,
@@ -237,10 +237,10 @@ export const MESSAGES = {
     root: HASH_FIELD,
     size: u53,
     wanted: oneOf(...FILE_DURABILITY_LEVELS),
-    receipts: bytes(FILE_CHUNKS_MAX * RECEIPT_BYTES),
+    vouchers: bytes(FILE_CHUNKS_MAX * VOUCHER_BYTES),
   }),
-  /** Exchanges the keys that sign receipts. Only nodes can send it, and only under rules 11 or later. */
-  chunk_keys: message(86, 'client', { correlation, keys: bytes(RECEIPT_KEYS_MAX * RECEIPT_KEY_BYTES) }),
+  /** Exchanges the keys that sign vouchers. Only nodes can send it, and only under rules 11 or later. */
+  chunk_keys: message(86, 'client', { correlation, keys: bytes(VOUCHER_KEYS_MAX * VOUCHER_KEY_BYTES) }),
   /**
    * Opens a subscription at a Raft group's leader. The leader sends `subscription_page` messages, until a `reply` or a
    * `failure` ends the subscription. `cluster` is the full name of the cluster from which the cursor in `body` came, or
@@ -573,7 +573,7 @@ export function payloadBytesOf(message: WireMessage): number {
     case 'file_stage':
       return message.data.length;
     case 'file_spread':
-      return message.receipts.length;
+      return message.vouchers.length;
     default:
       return 0;
   }

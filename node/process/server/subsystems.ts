@@ -378,7 +378,7 @@ export class Subsystems {
       checkPermissions: (user, envelope) =>
         checkPermissions(accessStateOf(groups), user, requiredAccessOf({ kind: 'command', correlation: 0, envelope })),
       verifyPreconditions: (command, done) => this.files.verifyChunksExist(command, done),
-      checkReceipt: (user, command) => this.files.guard.checkCommit(user, command),
+      checkVoucher: (user, command) => this.files.guard.checkCommit(user, command),
       observeOutcome: (client, command) =>
         audit.watchCommand(command.session === 0 ? sessionAddresses.watchSessionOpen(client) : client, command),
     };
@@ -561,7 +561,7 @@ export class Subsystems {
       hasLeader: () => groups.coordination.raft.leader !== '',
       hasUsers: () => groups.users.size > 0,
       canReadAllFiles: (user) => canReadAllFiles(groups.users.find(user)?.rights ?? []),
-      areReceiptsRequired: () => groups.coordination.machine.rules.version >= RULES_V11,
+      areVouchersRequired: () => groups.coordination.machine.rules.version >= RULES_V11,
       purgeFiles: (upTo, done) => internalClient.runCommand('file.purge', [upTo], (count) => done(count ?? null)),
       catchUp: (done) => groups.coordination.confirmRead(this.now() + READ_INDEX_WAIT_MS_MAX, (error) => done(!error)),
       reportVersions: (upTo, missing, done) =>

@@ -8,7 +8,7 @@ import { Backoff } from '../../platform/backoff.js';
 import type { Env, Random } from '../../platform/env.js';
 import type { TimerHeap } from '../../platform/timer-heap.js';
 import { COORDINATION_GROUP } from '../../schema/routing.js';
-import { HASH_BYTES, RECEIPT_BYTES } from '../../schema/services/files.js';
+import { HASH_BYTES, VOUCHER_BYTES } from '../../schema/services/files.js';
 import type { LinkPool } from '../links/links.js';
 import { onAbort } from '../session/abort.js';
 import { callError, explainOutage } from '../session/calls/call-errors.js';
@@ -16,7 +16,7 @@ import type { QuerySpec } from '../session/calls/query.js';
 import type { QueryKind } from '../session/calls/run-query.js';
 import type { CallResponse } from '../session/types.js';
 import { ChunkPresence } from './chunk-presence.js';
-import { isReceiptNeeded } from './chunk-receipts.js';
+import { isVoucherNeeded } from './chunk-vouchers.js';
 import { CHUNK_BYTES, SMALL_BYTES_MAX } from './chunks.js';
 import {
   type ChunkOptions,
@@ -47,16 +47,16 @@ const BACKOFF_MAX_MS = 1000;
 
 /**
  * The nodes that have all chunks of a file, and the cluster time from which they guarantee to retain them. A user who
- * may not read all files also gets the receipt for the commit.
+ * may not read all files also gets the voucher for the commit.
  */
-export type FileCopies = readonly [nodes: readonly string[], staged_at: number, receipt?: Buffer];
+export type FileCopies = readonly [nodes: readonly string[], staged_at: number, voucher?: Buffer];
 
-/** A file to replicate: with the hashes of its chunks after an upload, or with the receipt of an earlier staging. */
+/** A file to replicate: with the hashes of its chunks after an upload, or with the voucher of an earlier staging. */
 interface ReplicatedFile {
   readonly root: Buffer;
   readonly size: number;
   readonly hashes?: readonly Buffer[];
-  readonly receipt?: Buffer | undefined;
+  readonly voucher?: Buffer | undefined;
 }
 
 /** The result of an append on the nodes: the version to replace, and the new version's fields for `file.put`. */
@@ -89,8 +89,8 @@ export class ChunkClient {
   readonly #presence: ChunkPresence;
   readonly #waits: TransferWaits;
   #awaitingAllBytes = 0;
-  /** Set once a node has demanded a receipt, which also proves that all nodes support the messages for receipts. */
-  #needsReceipts = false;
+  /** Set once a node has demanded a voucher, which also proves that all nodes support the messages for vouchers. */
+  #needsVouchers = false;
   #isClosed = false;
 
   constructor(
@@ -223,49 +223,49 @@ export class ChunkClient {
     await this.#waitForLink(data.length, options.node);
     const request = { direction: 'up', bytes: data.length, isPatient: true, kind, buildMessage, chooseNode } as const;
     const { value } = await this.send(request, options);
-    const [_time, receipt] = Array.isArray(value) ? value : [];
-    if (Buffer.isBuffer(receipt)) options.receipts.add(hash, receipt);
+    const [_time, voucher] = Array.isArray(value) ? value : [];
+    if (Buffer.isBuffer(voucher)) options.vouchers.add(hash, voucher);
   }
 
   /** Reads a chunk of `bytes` from `options.node`, or from any node if that is empty. @throws ConcordError NO_COPY */
   async read(hash: Buffer, bytes: number, options: FileChunkOptions): Promise<CallResponse> {
-    const { receipts } = options;
+    const { vouchers } = options;
     await this.#waitForLink(bytes, options.node);
-    return await this.#withReceiptsIfNeeded(options, (needsReceipts) => {
+    return await this.#withVouchersIfNeeded(options, (needsVouchers) => {
       const buildMessage: QuerySpec['buildMessage'] = (correlation, deadline_ms) =>
-        needsReceipts
-          ? { kind: 'file_chunk', correlation, deadline_ms, path: receipts.path, hash, receipt: receipts.get(hash) }
+        needsVouchers
+          ? { kind: 'file_chunk', correlation, deadline_ms, path: vouchers.path, hash, voucher: vouchers.get(hash) }
           : { kind: 'chunk_read', correlation, deadline_ms, hash, fetch: true };
       const request = { direction: 'down', bytes, isPatient: true, buildMessage } as const;
       return this.withRetry(options, () => this.send(request, options));
     });
   }
 
-  /** Gets the receipts for the range in `options.receipts`, if the user is known to need them. @throws ConcordError */
+  /** Gets the vouchers for the range in `options.vouchers`, if the user is known to need them. @throws ConcordError */
   async open(options: FileChunkOptions): Promise<void> {
-    if (!this.#needsReceipts) return;
-    const { path } = options.receipts;
-    await options.receipts.open(async (range) => {
+    if (!this.#needsVouchers) return;
+    const { path } = options.vouchers;
+    await options.vouchers.open(async (range) => {
       const request: DataRequest = {
         direction: 'down',
-        bytes: (range.count + 1) * (HASH_BYTES + RECEIPT_BYTES),
+        bytes: (range.count + 1) * (HASH_BYTES + VOUCHER_BYTES),
         isPatient: true,
         buildMessage: (correlation) => ({ kind: 'file_open', correlation, path, ...range }),
       };
-      // Any node can issue receipts, and the caller's node may be only a preference.
+      // Any node can issue vouchers, and the caller's node may be only a preference.
       const anyNode = { ...options, node: '' };
       await this.#waitForLink(request.bytes, '');
       return (await this.withRetry(anyNode, () => this.send(request, anyNode))).value as Buffer;
     });
   }
 
-  async #withReceiptsIfNeeded<T>(options: FileChunkOptions, run: (needsReceipts: boolean) => Promise<T>): Promise<T> {
-    if (!this.#needsReceipts)
+  async #withVouchersIfNeeded<T>(options: FileChunkOptions, run: (needsVouchers: boolean) => Promise<T>): Promise<T> {
+    if (!this.#needsVouchers)
       try {
         return await run(false);
       } catch (error) {
-        if (!isReceiptNeeded(error)) throw error;
-        this.#needsReceipts = true;
+        if (!isVoucherNeeded(error)) throw error;
+        this.#needsVouchers = true;
       }
     await this.open(options);
     return await run(true);
@@ -273,16 +273,16 @@ export class ChunkClient {
 
   /** Copies all chunks of a file to a majority or to all nodes. @throws ConcordError TOO_FEW_COPIES, NO_COPY */
   async replicate(file: ReplicatedFile, wanted: Copies, options: FileChunkOptions): Promise<FileCopies> {
-    const { root, size, hashes = [], receipt } = file;
-    const { path } = options.receipts;
-    const listReceipts = () =>
-      receipt ?? Buffer.concat([root, ...(size > CHUNK_BYTES ? hashes : [])].map((hash) => options.receipts.get(hash)));
-    const { value } = await this.#withReceiptsIfNeeded(options, (needsReceipts) => {
-      const receipts = needsReceipts ? listReceipts() : undefined;
+    const { root, size, hashes = [], voucher } = file;
+    const { path } = options.vouchers;
+    const listVouchers = () =>
+      voucher ?? Buffer.concat([root, ...(size > CHUNK_BYTES ? hashes : [])].map((hash) => options.vouchers.get(hash)));
+    const { value } = await this.#withVouchersIfNeeded(options, (needsVouchers) => {
+      const vouchers = needsVouchers ? listVouchers() : undefined;
       const buildMessage: QuerySpec['buildMessage'] = (correlation, deadline_ms) =>
-        receipts === undefined
+        vouchers === undefined
           ? { kind: 'chunks_spread', correlation, deadline_ms, root, size, wanted }
-          : { kind: 'file_spread', correlation, deadline_ms, path, root, size, wanted, receipts };
+          : { kind: 'file_spread', correlation, deadline_ms, path, root, size, wanted, vouchers };
       return this.#replications[wanted].run(options, options, (options) => {
         const request = { kind: this.#createStoreKind(options), isPatient: true, buildMessage };
         return this.withRetry(options, () => this.#channelFor(0, options.node).ask(request, options));
@@ -307,8 +307,8 @@ export class ChunkClient {
     return this.limitCopies(data.length, wanted, async (copies) => {
       const staged = await this.#stageAppend(path, data, least, copies, options);
       if (staged === null || copies === wanted) return staged;
-      const [version, root, size, sha256, state, _nodes, _staged_at, receipt] = staged;
-      const fileCopies = await this.replicate({ root, size, receipt }, wanted, { ...options, node: '' }).finally(
+      const [version, root, size, sha256, state, _nodes, _staged_at, voucher] = staged;
+      const fileCopies = await this.replicate({ root, size, voucher }, wanted, { ...options, node: '' }).finally(
         this.retain([root]),
       );
       return [version, root, size, sha256, state, ...fileCopies];

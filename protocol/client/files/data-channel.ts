@@ -11,7 +11,7 @@ import { type QueryKind, runQuery } from '../session/calls/run-query.js';
 import type { Attempt } from '../session/lanes/flow-window.js';
 import { Latch } from '../session/latch.js';
 import type { CallResponse } from '../session/types.js';
-import type { ChunkReceipts } from './chunk-receipts.js';
+import type { ChunkVouchers } from './chunk-vouchers.js';
 import { ReadBalancer } from './read-balancer.js';
 import { StalledRequests } from './stalled-requests.js';
 import type { TransferWaits } from './transfer-waits.js';
@@ -35,7 +35,7 @@ export interface ChunkOptions extends Pick<ResolvedOptions, 'timeout_ms' | 'sign
 
 /** The options for the chunks of one call that reads or writes a file. */
 export interface FileChunkOptions extends ChunkOptions {
-  readonly receipts: ChunkReceipts;
+  readonly vouchers: ChunkVouchers;
 }
 
 /** The kind of a request that is safe to retry on one node after another. */

@@ -38,7 +38,7 @@ export async function fetchChunkHashes(
   const { version, root, size } = FIND_RESULT.toFields(row);
   if (size === 0) return [];
   const count = Math.ceil(size / CHUNK_BYTES);
-  options.receipts.setRange({ version, root, first, count: Math.min(count, end) - first });
+  options.vouchers.setRange({ version, root, first, count: Math.min(count, end) - first });
   // The application can delay its first read until the version is gone.
   await nodes.open(options);
   if (size <= CHUNK_BYTES) return [root];

@@ -10,7 +10,7 @@ import { type ResolvedOptions, toVersionCondition } from '../session/arguments.j
 import type { ClusterConnection } from '../session/connection.js';
 import type { CallOptions } from '../session/types.js';
 import type { ChunkClient, ChunkOptions, FileChunkOptions, FileCopies } from './chunk-client.js';
-import { isReceiptNeeded } from './chunk-receipts.js';
+import { isVoucherNeeded } from './chunk-vouchers.js';
 import type { StoredFile, TransferOptions } from './types.js';
 import type { UploadedFile } from './upload.js';
 
@@ -91,11 +91,11 @@ export class FileCatalog {
   async put(
     { path, options, callOptions, description, expire_ms }: FileWrite,
     { root, size, sha256, hashState }: Omit<UploadedFile, 'hashes'>,
-    [nodes, staged_at, receipt]: FileCopies,
+    [nodes, staged_at, voucher]: FileCopies,
     ifVersion: number | undefined,
   ): Promise<StoredFile> {
     const condition = toVersionCondition(ifVersion);
-    const contents = { root, size, sha256, hash_state: hashState, receipt };
+    const contents = { root, size, sha256, hash_state: hashState, voucher };
     const file = PUT_PARAMS.toTuple({ path, ...contents, staged_at, nodes: [...nodes], condition, expire_ms });
     const [version] = await this.#chunkClient()
       .requests.run(callOptions, options, (options) =>
@@ -104,8 +104,8 @@ export class FileCatalog {
           : this.#connection.request(COORDINATION_DESTINATION, 'file.describe', [file, description], options),
       )
       .catch((error: unknown) => {
-        // The file was staged before the user needed receipts, or the leader has yet to get the receipt's key.
-        if (!isReceiptNeeded(error)) throw error;
+        // The file was staged before the user needed vouchers, or the leader has yet to get the voucher's key.
+        if (!isVoucherNeeded(error)) throw error;
         throw new ConcordError('RESTAGE', `the leader could not verify the upload of ${path}: upload the file again`);
       });
     const hash = (sha256 ?? root).toString('hex');

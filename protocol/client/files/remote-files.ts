@@ -32,7 +32,7 @@ import { type OptionNames, withSurplus } from '../session/option-names.js';
 import type { CallOptions } from '../session/types.js';
 import { FileAppender } from './appender.js';
 import { ChunkClient } from './chunk-client.js';
-import { ChunkReceipts } from './chunk-receipts.js';
+import { ChunkVouchers } from './chunk-vouchers.js';
 import { CHUNK_BYTES, checkFileSize, openSource, yieldOnce } from './chunks.js';
 import {
   ChunkStream,
@@ -183,7 +183,7 @@ export class RemoteFiles implements Files, ClientService {
         return { file, chunks: onProgress === undefined ? chunks : withProgress(chunks, length, onProgress) };
       };
       if (contents !== undefined && length > 0) return toDownload(yieldOnce(contents));
-      const chunkOptions = { ...resolved, signal, receipts: new ChunkReceipts(path) };
+      const chunkOptions = { ...resolved, signal, vouchers: new ChunkVouchers(path) };
       const { root } = FIND_RESULT.toFields(row);
       const firstIndex = Math.floor(start / CHUNK_BYTES);
       const endIndex = Math.ceil((start + length) / CHUNK_BYTES);
@@ -330,7 +330,7 @@ export class RemoteFiles implements Files, ClientService {
     toVersionCondition(options.ifVersion);
     const description = mergeDescription(options);
     const expire_ms = this.#checkExpiry(options.expire_ms);
-    const callOptions = { ...this.#checkPathAndOptions(path, options), receipts: new ChunkReceipts(path) };
+    const callOptions = { ...this.#checkPathAndOptions(path, options), vouchers: new ChunkVouchers(path) };
     const { totalBytes, findAnnouncedBytes } = source;
     const expectedBytes = totalBytes ?? (await findAnnouncedBytes?.()) ?? 0;
     checkFileSize(expectedBytes);

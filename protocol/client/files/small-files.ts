@@ -167,8 +167,8 @@ export class SmallFiles {
       );
       if (staged === undefined || wanted === copies) return staged;
       const options = { ...callOptions, node: '', isStrict: true };
-      const [_nodes, _staged_at, receipt] = staged;
-      return await nodes.replicate({ root, size: data.length, receipt }, copies, options).finally(nodes.retain([root]));
+      const [_nodes, _staged_at, voucher] = staged;
+      return await nodes.replicate({ root, size: data.length, voucher }, copies, options).finally(nodes.retain([root]));
     });
   }
 

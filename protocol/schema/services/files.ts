@@ -72,8 +72,8 @@ const limits = {
 };
 
 export const HASH_BYTES = 32;
-/** The size of a receipt, with which a user who may not read all files proves their access to a chunk or a root. */
-export const RECEIPT_BYTES = 28;
+/** The size of a voucher, with which a user who may not read all files proves their access to a chunk or a root. */
+export const VOUCHER_BYTES = 28;
 
 export const HASH_FIELD: Field<Buffer> = {
   typeName: `${HASH_BYTES} bytes`,
@@ -153,9 +153,9 @@ export const PUT_PARAMS = params(
   CONDITION,
   FILE_EXPIRY,
   param(
-    'receipt',
-    orNull(opaqueBytes('receipt', RECEIPT_BYTES)),
-    'the receipt that a node returned with `staged_at`, if the user may not read all files',
+    'voucher',
+    orNull(opaqueBytes('voucher', VOUCHER_BYTES)),
+    'the voucher that a node returned with `staged_at`, if the user may not read all files',
     { since: 11, default: null },
   ),
 );

@@ -32,7 +32,7 @@ export interface StagedFileRef {
   readonly root: Buffer;
   readonly size: number;
   readonly nodes: readonly string[];
-  readonly receipt: Buffer | null;
+  readonly voucher: Buffer | null;
 }
 
 /** The changes after which a subscription is read again. */

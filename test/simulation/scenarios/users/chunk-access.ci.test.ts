@@ -4,7 +4,7 @@ import { expect } from 'chai';
 import type { Cluster } from '../../../../protocol/client/types.js';
 import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
 import { type Permission, parsePermissions } from '../../../../protocol/schema/primitives/permissions.js';
-import { FILE_SERVICE, HASH_BYTES, RECEIPT_BYTES } from '../../../../protocol/schema/services/files.js';
+import { FILE_SERVICE, HASH_BYTES, VOUCHER_BYTES } from '../../../../protocol/schema/services/files.js';
 import { packPermissions } from '../../../../protocol/schema/services/users.js';
 import { hashSecret } from '../../../../protocol/secrets/secret.js';
 import type { MessageName, MessageOf } from '../../../../protocol/wire/messages.js';
@@ -74,7 +74,7 @@ describe('file chunks of restricted users', () => {
       { kind: 'chunk_piece', hash },
       { kind: 'chunk_grow', hash: grown, before: hash, kept: SECRET_DATA.length, data },
       { kind: 'chunks_spread', deadline_ms, root: hash, size: SECRET_DATA.length, wanted },
-      { kind: 'file_chunk', deadline_ms, path: 'ann/a', hash, receipt: await write(data) },
+      { kind: 'file_chunk', deadline_ms, path: 'ann/a', hash, voucher: await write(data) },
       { kind: 'file_open', path: 'hr/small', version: 1, root: hash, first: 0, count: 1 },
       { kind: 'chunk_keys', keys: Buffer.alloc(0) },
     ];
@@ -106,13 +106,13 @@ describe('file chunks of restricted users', () => {
     expect(await send({ kind: 'chunk_keys', keys: Buffer.alloc(0) }, 'bob')).to.equal('FORBIDDEN');
   });
 
-  it('accepts a receipt only from its user, at its path, and while the user can read that path', async () => {
+  it('accepts a voucher only from its user, at its path, and while the user can read that path', async () => {
     await grant('ann', 'write file=ann/* read file=hr/*');
     await grant('bob', 'read file=hr/*');
     const hash = sha256(SECRET_DATA);
     const pairs = await send({ kind: 'file_open', path: 'hr/small', version: 1, root: hash, first: 0, count: 1 });
-    const receipt = (pairs as Buffer).subarray(HASH_BYTES, HASH_BYTES + RECEIPT_BYTES);
-    const read = { kind: 'file_chunk', deadline_ms, path: 'hr/small', hash, receipt } as const;
+    const voucher = (pairs as Buffer).subarray(HASH_BYTES, HASH_BYTES + VOUCHER_BYTES);
+    const read = { kind: 'file_chunk', deadline_ms, path: 'hr/small', hash, voucher } as const;
     expect(await send(read, 'ann', 'n3')).to.deep.equal(SECRET_DATA);
     expect(await send(read, 'bob')).to.equal('FORBIDDEN');
     await grant('ann', 'write file=ann/*');
@@ -122,16 +122,16 @@ describe('file chunks of restricted users', () => {
   it('stages no index that lists a foreign chunk', async () => {
     const { chunks, root } = splitIntoChunks(LARGE_SECRET);
     const [, last, index] = chunks as [Buffer, Buffer, Buffer];
-    const receipts = Buffer.concat([await write(index), await write(last), await write(last)]);
+    const vouchers = Buffer.concat([await write(index), await write(last), await write(last)]);
     const size = LARGE_SECRET.length;
-    const spread = { kind: 'file_spread', deadline_ms, path: 'ann/a', root, size, wanted, receipts } as const;
+    const spread = { kind: 'file_spread', deadline_ms, path: 'ann/a', root, size, wanted, vouchers } as const;
     expect(await send(spread)).to.equal('FORBIDDEN');
   });
 
-  it('commits only the root and size of the receipt, and tells a client without one to upgrade', async () => {
+  it('commits only the root and size of the voucher, and tells a client without one to upgrade', async () => {
     const index = splitIntoChunks(LARGE_SECRET).chunks.at(-1) as Buffer;
     const staged = await send({ kind: 'file_stage', deadline_ms, path: 'ann/a', data: index, wanted });
-    const [nodes, staged_at, receipt] = staged as [string[], number, Buffer];
+    const [nodes, staged_at, voucher] = staged as [string[], number, Buffer];
     const put = (root: Buffer, size: number, proof: Buffer | null): ArgumentOf<'file.put'> => [
       'ann/a',
       root,
@@ -146,8 +146,8 @@ describe('file chunks of restricted users', () => {
     ];
     for (const argument of [
       put(sha256(SECRET_DATA), SECRET_DATA.length, null),
-      put(sha256(SECRET_DATA), SECRET_DATA.length, receipt),
-      put(sha256(index), LARGE_SECRET.length, receipt),
+      put(sha256(SECRET_DATA), SECRET_DATA.length, voucher),
+      put(sha256(index), LARGE_SECRET.length, voucher),
     ]) {
       for (const call of [
         () => ann.command('file.put', argument),
@@ -157,7 +157,7 @@ describe('file chunks of restricted users', () => {
         expect([code, /Upgrade the client/.test(message)]).to.deep.equal(['FORBIDDEN', true]);
       }
     }
-    await cluster.result(ann.command('file.put', put(sha256(index), index.length, receipt)));
+    await cluster.result(ann.command('file.put', put(sha256(index), index.length, voucher)));
     await expectContents('ann/a', index);
   });
 
@@ -227,7 +227,7 @@ describe('file chunks of restricted users', () => {
     expect((await cluster.result(buffer(download))).equals(LARGE)).to.equal(true);
   }
 
-  it('finishes transfers after the loss of the leader that issued receipts', () =>
+  it('finishes transfers after the loss of the leader that issued vouchers', () =>
     expectTransfersToSurvive(async () => {
       cluster.kill('n1');
       await waitForLeader(cluster, 'c', 'n1');

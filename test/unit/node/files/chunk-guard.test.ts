@@ -2,21 +2,21 @@
 import { expect } from 'chai';
 import { ChunkGuard, type ChunkGuardHost } from '../../../../node/files/chunk-guard.js';
 import { CHUNK_BYTES, type ChunkRequest } from '../../../../node/files/chunks.js';
-import type { ReceiptKeys } from '../../../../node/files/receipt-keys.js';
+import type { VoucherKeys } from '../../../../node/files/voucher-keys.js';
 import { HASH_BYTES } from '../../../../protocol/schema/services/files.js';
-import { RECEIPT_KEY_BYTES } from '../../../../protocol/wire/messages.js';
+import { VOUCHER_KEY_BYTES } from '../../../../protocol/wire/messages.js';
 import { stub } from '../../../support/stub.js';
 
-const KEY = Buffer.alloc(RECEIPT_KEY_BYTES, 1);
+const KEY = Buffer.alloc(VOUCHER_KEY_BYTES, 1);
 const HASH = Buffer.alloc(HASH_BYTES, 2);
 const STAGED = [['n1'], 5];
 const REQUEST = { correlation: 1, deadline_ms: 1, path: 'a', wanted: 'quorum' } as const;
 
-function createGuard(areReceiptsRequired: boolean, index = Buffer.alloc(0)) {
+function createGuard(areVouchersRequired: boolean, index = Buffer.alloc(0)) {
   const deferred: (() => void)[] = [];
   const guard = new ChunkGuard(
-    stub<ChunkGuardHost>({ areReceiptsRequired: () => areReceiptsRequired }),
-    stub<ReceiptKeys>({ withNewest: (task) => task(KEY), find: () => KEY }),
+    stub<ChunkGuardHost>({ areVouchersRequired: () => areVouchersRequired }),
+    stub<VoucherKeys>({ withNewest: (task) => task(KEY), find: () => KEY }),
     { readChunk: (_, done) => done(null, index), defer: (task) => void deferred.push(task) },
   );
   /** Returns the response if the node would serve `value`, and how many further loop iterations that took. */
@@ -39,21 +39,21 @@ describe('the chunk guard', () => {
     expect(responses).to.deep.equal(['contents', 'FORBIDDEN']);
   });
 
-  it('issues no receipt for a commit while a member could not apply it', () => {
+  it('issues no voucher for a commit while a member could not apply it', () => {
     const stage = { kind: 'file_stage', ...REQUEST, data: HASH } as const;
     expect(createGuard(false)(stage, STAGED).response).to.deep.equal(STAGED);
     expect(createGuard(true)(stage, STAGED).response).to.have.length(STAGED.length + 1);
   });
 
-  it('verifies every receipt of a large file, over several loop iterations', () => {
+  it('verifies every voucher of a large file, over several loop iterations', () => {
     const count = 300;
     const write = { kind: 'chunk_write', correlation: 1, hash: HASH, data: HASH, spread: true } as const;
-    // The receipts of an upload that began before the last upgrade stay valid.
-    const [, receipt] = createGuard(false)(write, 5).response as [number, Buffer];
+    // The vouchers of an upload that began before the last upgrade stay valid.
+    const [, voucher] = createGuard(false)(write, 5).response as [number, Buffer];
     const screen = createGuard(true, Buffer.concat(Array(count).fill(HASH)));
-    const spread = (receiptCount: number) => {
-      const receipts = Buffer.concat(Array(receiptCount).fill(receipt));
-      return screen({ kind: 'file_spread', ...REQUEST, root: HASH, size: count * CHUNK_BYTES, receipts }, STAGED);
+    const spread = (voucherCount: number) => {
+      const vouchers = Buffer.concat(Array(voucherCount).fill(voucher));
+      return screen({ kind: 'file_spread', ...REQUEST, root: HASH, size: count * CHUNK_BYTES, vouchers }, STAGED);
     };
     expect(spread(count + 1).response).to.have.length(STAGED.length + 1);
     expect(spread(count)).to.deep.equal({ response: 'FORBIDDEN', iterations: 2 });

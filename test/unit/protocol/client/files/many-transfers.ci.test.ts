@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { PassThrough, Readable } from 'node:stream';
 import { expect } from 'chai';
 import type { ChunkClient } from '../../../../../protocol/client/files/chunk-client.js';
-import { ChunkReceipts } from '../../../../../protocol/client/files/chunk-receipts.js';
+import { ChunkVouchers } from '../../../../../protocol/client/files/chunk-vouchers.js';
 import { CHUNK_BYTES, FILE_BYTES_MAX, openSource } from '../../../../../protocol/client/files/chunks.js';
 import { REQUESTS_IN_FLIGHT_MAX } from '../../../../../protocol/client/files/request-turns.js';
 import { FREE_SLOT } from '../../../../../protocol/client/files/source-budget.js';
@@ -89,7 +89,7 @@ describe('the limits of file transfers', function () {
     const sources = stub<ChunkClient['sources']>({ acquire: async () => FREE_SLOT });
     const nodes = stub<ChunkClient>({ sources, retain: () => () => {}, withRetry: async () => undefined as never });
     const stored = Array(FILE_BYTES_MAX / CHUNK_BYTES - 3).fill(Buffer.alloc(32));
-    const options = { timeout_ms: 1000, signal: undefined, node: '', receipts: new ChunkReceipts('f') };
+    const options = { timeout_ms: 1000, signal: undefined, node: '', vouchers: new ChunkVouchers('f') };
     const upload = new FileUpload(nodes, options, createFileHasher(), stored, () => {});
     const code = await upload.send(endless(), null, FREE_SLOT).catch((error: ConcordError) => error.code);
     expect([code, readChunks]).to.deep.equal(['TOO_BIG', 4]);

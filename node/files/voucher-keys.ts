@@ -1,29 +1,29 @@
 /**
- * The keys with which nodes sign receipts. Nodes exchange and save them, so that a receipt outlives its issuer and a
+ * The keys with which nodes sign vouchers. Nodes exchange and save them, so that a voucher outlives its issuer and a
  * restart. A cluster has no key until a restricted user transfers a file.
  */
 import { hash, randomBytes } from 'node:crypto';
-import { RECEIPT_KEY_BYTES, RECEIPT_KEYS_MAX } from '../../protocol/wire/messages.js';
+import { VOUCHER_KEY_BYTES, VOUCHER_KEYS_MAX } from '../../protocol/wire/messages.js';
 import type { FileSystem } from '../environment/environment.js';
 import type { PeerChunks } from './peer-chunks.js';
 
-const FILE_NAME = 'receipt-keys';
+const FILE_NAME = 'voucher-keys';
 const TIME_BYTES = 6;
 /** A key begins with its ID: the cluster time of its creation, and a checksum of the secret that follows the ID. */
 export const KEY_ID_BYTES = 12;
 
-export interface ReceiptKeysHost {
+export interface VoucherKeysHost {
   allMembers(): readonly string[];
   clusterTime(): number;
-  /** False while a member may run a release without receipts, which would close the connection at `chunk_keys`. */
-  areReceiptsRequired(): boolean;
+  /** False while a member may run a release without vouchers, which would close the connection at `chunk_keys`. */
+  areVouchersRequired(): boolean;
 }
 
-export class ReceiptKeys {
+export class VoucherKeys {
   readonly #files: FileSystem;
   readonly #directory: string;
   readonly #peers: Pick<PeerChunks, 'isUp' | 'request'>;
-  readonly #host: ReceiptKeysHost;
+  readonly #host: VoucherKeysHost;
   /** Newest first. */
   #keys: readonly Buffer[] = [];
   /** The tasks that wait for the saved keys, or null once those are loaded. */
@@ -35,7 +35,7 @@ export class ReceiptKeys {
     files: FileSystem,
     directory: string,
     peers: Pick<PeerChunks, 'isUp' | 'request'>,
-    host: ReceiptKeysHost,
+    host: VoucherKeysHost,
   ) {
     this.#files = files;
     this.#directory = directory;
@@ -43,7 +43,7 @@ export class ReceiptKeys {
     this.#host = host;
   }
 
-  /** Passes the key for new receipts to `task`, and creates it if this node has none. */
+  /** Passes the key for new vouchers to `task`, and creates it if this node has none. */
   withNewest(task: (key: Buffer) => void): void {
     this.#whenLoaded(() => {
       if (this.#keys.length === 0) {
@@ -54,9 +54,9 @@ export class ReceiptKeys {
     });
   }
 
-  /** If this node lacks the key of the receipt, it begins to look for that key, so a later call can succeed. */
-  find(receipt: Buffer): Buffer | undefined {
-    const key = this.#keys.find((known) => known.compare(receipt, 0, KEY_ID_BYTES, 0, KEY_ID_BYTES) === 0);
+  /** If this node lacks the key of the voucher, it begins to look for that key, so a later call can succeed. */
+  find(voucher: Buffer): Buffer | undefined {
+    const key = this.#keys.find((known) => known.compare(voucher, 0, KEY_ID_BYTES, 0, KEY_ID_BYTES) === 0);
     if (key === undefined) this.#whenLoaded(() => this.#exchange());
     return key;
   }
@@ -74,7 +74,7 @@ export class ReceiptKeys {
   }
 
   #exchange(): void {
-    if (!this.#host.areReceiptsRequired()) return;
+    if (!this.#host.areVouchersRequired()) return;
     for (const node of this.#host.allMembers()) {
       if (!this.#peers.isUp(node) || this.#askedPeers.has(node)) continue;
       this.#askedPeers.add(node);
@@ -95,7 +95,7 @@ export class ReceiptKeys {
     // Sorting by the random part too would make simulated runs differ.
     this.#keys = [...this.#keys, ...added]
       .sort((a, b) => b.readUIntBE(0, TIME_BYTES) - a.readUIntBE(0, TIME_BYTES))
-      .slice(0, RECEIPT_KEYS_MAX);
+      .slice(0, VOUCHER_KEYS_MAX);
     this.#save();
   }
 
@@ -113,7 +113,7 @@ export class ReceiptKeys {
     };
     this.#files.open(`${this.#directory}/${FILE_NAME}`, {}, (openError, file) => {
       if (openError) return finish([]);
-      file.read(0, RECEIPT_KEYS_MAX * RECEIPT_KEY_BYTES, (error, data) =>
+      file.read(0, VOUCHER_KEYS_MAX * VOUCHER_KEY_BYTES, (error, data) =>
         file.close(() => finish(error ? [] : unpackKeys(data))),
       );
     });
@@ -138,7 +138,7 @@ export class ReceiptKeys {
 }
 
 function createKey(time: number): Buffer {
-  const key = randomBytes(RECEIPT_KEY_BYTES);
+  const key = randomBytes(VOUCHER_KEY_BYTES);
   key.writeUIntBE(Math.floor(time) % 2 ** (8 * TIME_BYTES), 0, TIME_BYTES);
   checksumOf(key).copy(key, TIME_BYTES);
   return key;
@@ -146,8 +146,8 @@ function createKey(time: number): Buffer {
 
 /** Drops corrupt keys. Anyone could sign with the zeros of a torn write. */
 function unpackKeys(packed: Buffer): Buffer[] {
-  return Array.from({ length: Math.floor(packed.length / RECEIPT_KEY_BYTES) }, (_, i) =>
-    Buffer.from(packed.subarray(i * RECEIPT_KEY_BYTES, (i + 1) * RECEIPT_KEY_BYTES)),
+  return Array.from({ length: Math.floor(packed.length / VOUCHER_KEY_BYTES) }, (_, i) =>
+    Buffer.from(packed.subarray(i * VOUCHER_KEY_BYTES, (i + 1) * VOUCHER_KEY_BYTES)),
   ).filter((key) => checksumOf(key).equals(key.subarray(TIME_BYTES, KEY_ID_BYTES)));
 }
 
