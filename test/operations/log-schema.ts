@@ -44,7 +44,19 @@ function describeEntryKind(kind: keyof typeof ENTRY_KINDS): Fact[] {
   const forms = (ENTRY_PAYLOADS[kind] ?? []).flatMap((payload) => listForms(payload, `entry ${kind}`));
   // `npm test` checks no types, so a kind can be missing from the table.
   const since = SINCE_BY_ENTRY_KIND[kind] ?? 1;
-  return [{ text: `entry ${kind}: kind ${ENTRY_KINDS[kind]}` }, ...forms].map(({ text }) => ({ since, text }));
+  return [
+    { since, text: `entry ${kind}: kind ${ENTRY_KINDS[kind]}` },
+    ...forms.map(({ text, example }) => ({
+      since: Math.max(since, kind === 'revoke' ? versionOfRights(example) : 0),
+      text,
+    })),
+  ];
+}
+
+/** A `revoke` entry copies the permissions of users, so a `user.set` has already required their version. */
+function versionOfRights(revocations: unknown): number {
+  const [[rights = []] = []] = revocations as [rights: unknown[]][];
+  return requiredVersionOf(OPERATIONS['user.set'], ['user', rights, 0]);
 }
 
 /** A read is logged if it carries a fencing token. */

@@ -90,7 +90,9 @@ export const USER_SERVICE = {
       needs: OPERATE_ACCESS,
       grows: true,
       argument: SET_USER_PARAMS,
-      argumentSince: ({ rights }) => Math.max(0, ...(rights ?? []).map(([level]) => LEVEL_VERSIONS[level])),
+      // A leader logs `backup` at any version, as released leaders do, and the state machine rejects it.
+      argumentSince: ({ rights }) =>
+        Math.max(0, ...(rights ?? []).map(([level]) => (level === 'backup' ? 0 : LEVEL_VERSIONS[level]))),
       result: tuple(named('rights', PERMISSION_LIST), named('secrets', u32)),
       description:
         'Creates or updates a user. A secret is the credential with which the user authenticates; the newest ones are kept.',

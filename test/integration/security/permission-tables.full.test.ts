@@ -1,4 +1,5 @@
 /** Tries every BullMQ call and gateway route with each verb. UPDATE=1 regenerates the manual's tables. */
+import type { EventEmitter } from 'node:events';
 import { type BackendFactory, type IQueueBackend, Job, Queue, Worker } from 'bullmq';
 import { expect } from 'chai';
 import { METHOD_RULES, type MethodName } from '../../../protocol/client/adapters/bullmq/method-table.js';
@@ -169,7 +170,7 @@ describe('the permissions in the manual', function () {
     async function isAllowed(name: string, verb: PermissionVerb, call: (subjects: Subjects) => Promise<unknown>) {
       await using opened = new AsyncDisposableStack();
       const open = <T extends Queue | Worker>(subject: T) =>
-        opened.adopt(subject.on('error', () => {}) as T, () => subject.close());
+        opened.adopt((subject as EventEmitter).on('error', () => {}) as T, () => subject.close());
       const operator = open(new Queue(name, options, factories.get('operate')));
       await operator.add('a', {}, { jobId: JOB_ID });
       await open(new Worker(name, null, options, factories.get('operate'))).getNextJob(TOKEN);
