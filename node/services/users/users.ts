@@ -242,7 +242,7 @@ export class UserService implements GroupService<typeof USER_SERVICE> {
     return encodeResult([packPermissions(rights), secrets.length]);
   }
 
-  #addSecret({ name, hash, authority, replaces }: FieldsOf<'user.secret'>): OutcomeOf<'user.secret'> {
+  #addSecret({ name, hash, authority, replaces, replaces_newer }: FieldsOf<'user.secret'>): OutcomeOf<'user.secret'> {
     if (hash.length !== SECRET_HASH_BYTES) return rejection('INVALID', "a secret's SHA-256 hash must be 32 bytes long");
     if (authority.length !== CA_ID_BYTES)
       return rejection('INVALID', 'the ID of a certificate authority must be 16 bytes long');
@@ -250,7 +250,7 @@ export class UserService implements GroupService<typeof USER_SERVICE> {
     if (user === undefined) return rejection('NO_SUCH_USER', `user ${name} does not exist`, { name });
     const previous = secretsOf(user);
     const others = replaces ? previous.filter((secret) => !secret.authority?.equals(authority)) : [];
-    const kept = others.length > 0 ? others : previous;
+    const kept = replaces_newer ? previous.slice(-1) : others.length > 0 ? others : previous;
     const secrets = [{ hash, authority }, ...kept].slice(0, this.#limits.secrets_max);
     this.#table.put(name, { rights: user.rights, ...packSecrets(secrets), expiresAt: user.expiresAt });
     this.#onChange({ user: name, revocation: null });

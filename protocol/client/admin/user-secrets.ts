@@ -4,14 +4,23 @@ import { hashSecret, type Secret } from '../../secrets/secret.js';
 import type { UserAuthorities } from '../../tls/authorities.js';
 import type { CallOptions, CallResponse, Cluster } from '../types.js';
 
-/** Adds a secret to a user. If `replaces` is true, it evicts a secret for the same CA, not one for another CA. */
+/**
+ * Adds a secret to a user, which evicts the older of two. If `replaces` is true, it evicts a secret for the same CA, not
+ * one for another CA. With `newer`, it evicts the newer secret.
+ */
 export async function addSecret(
   cluster: Cluster,
   { user, text, authorityId }: Secret,
-  replaces = false,
+  replaces: boolean | 'newer' = false,
   options?: CallOptions,
 ): Promise<CallResponse<ResultOf<'user.set'>>> {
-  const secret = { name: user, hash: hashSecret(text), authority: authorityId, replaces };
+  const secret = {
+    name: user,
+    hash: hashSecret(text),
+    authority: authorityId,
+    replaces: replaces === true,
+    replaces_newer: replaces === 'newer',
+  };
   return await cluster.command('user.secret', ADD_SECRET_PARAMS.toTuple(secret), options);
 }
 

@@ -76,6 +76,7 @@ export const ADD_SECRET_PARAMS = params(
   param('hash', secretHash, 'the SHA-256 of the new secret'),
   param('authority', opaqueBytes('authority', CA_ID_BYTES), 'the ID of the CA'),
   param('replaces', named('replaces', flag), 'keep the newest secret for a different CA instead, if there is one'),
+  param('replaces_newer', flag, 'keep the oldest secret instead', { default: false, since: 11 }),
 );
 
 export const USER_SERVICE = {

@@ -16,14 +16,16 @@ import {
 import { CertifiedCluster } from '../../support/processes/certified-cluster.js';
 import { GatewayProcess } from '../../support/processes/gateway.js';
 
+type AnyQueue = Queue<unknown, unknown, string, unknown, unknown, string, IQueueBackend>;
+
 interface Subjects {
-  readonly queue: Queue;
+  readonly queue: AnyQueue;
   readonly backend: IQueueBackend;
   /** A job in flight, which was fetched with `TOKEN`. */
   readonly job: Job;
   /** The same queue, with the operator's permissions. */
-  readonly operator: Queue;
-  openWorker(): Worker;
+  readonly operator: AnyQueue;
+  openWorker(): Pick<Worker, 'getNextJob'>;
 }
 
 const TOKEN = 'token';
@@ -169,14 +171,21 @@ describe('the permissions in the manual', function () {
 
     async function isAllowed(name: string, verb: PermissionVerb, call: (subjects: Subjects) => Promise<unknown>) {
       await using opened = new AsyncDisposableStack();
-      const open = <T extends Queue | Worker>(subject: T) =>
-        opened.adopt((subject as EventEmitter).on('error', () => {}) as T, () => subject.close());
-      const operator = open(new Queue(name, options, factories.get('operate')));
+      const open = <T extends EventEmitter & { close(): Promise<void> }>(subject: T) =>
+        opened.adopt(
+          subject.on('error', () => {}),
+          () => subject.close(),
+        );
+      const [factory, operatorFactory] = [verb, 'operate' as const].map((user) => factories.get(user)) as [
+        BackendFactory,
+        BackendFactory,
+      ];
+      const operator = open(new Queue(name, options, operatorFactory));
       await operator.add('a', {}, { jobId: JOB_ID });
-      await open(new Worker(name, null, options, factories.get('operate'))).getNextJob(TOKEN);
-      const queue = open(new Queue(name, options, factories.get(verb)));
+      await open(new Worker(name, null, options, operatorFactory)).getNextJob(TOKEN);
+      const queue = open(new Queue(name, options, factory));
       const job = new Job(queue, 'a', {}, {}, JOB_ID);
-      const openWorker = () => open(new Worker(name, null, options, factories.get(verb)));
+      const openWorker = () => open(new Worker(name, null, options, factory));
       return await call({ queue, backend: queue.getBackend(), job, operator, openWorker }).then(
         () => true,
         ({ code, message }) => {
@@ -203,6 +212,8 @@ describe('the permissions in the manual', function () {
 
     async function isAllowed({ id, method, path, example, body, takes, result }: Route, verb: PermissionVerb) {
       const name = `${id}-${verb}`;
+      // A route can look up its queue before it changes anything.
+      await certified.operator.queue(name).produce(1);
       const receipt = `${certified.operator.groupOf(name)}.${name}.1.1`;
       // A lease belongs to its user, so a user who cannot acquire the lock has none.
       const lease =

@@ -66,6 +66,15 @@ describe('changing a user', () => {
     expect((await concord('user billing secret --yes')).result.secret).to.be.a('string');
   });
 
+  it('replaces a lost secret with --replace-newer, and keeps the one in use', async () => {
+    const { older } = await startRotation('mail');
+    expect(await expectQuestion('user mail secret')).to.include('--replace-newer');
+    expect(await expectQuestion('user mail secret --replace-newer')).to.include('revoke the newer secret');
+    const { secret: issued, secrets } = (await concord('user mail secret --replace-newer --yes')).result;
+    expect(secrets).to.equal(2);
+    for (const secret of [older, issued]) await (await certified.cluster.client({ secret })).close();
+  });
+
   it('shows the clients of the older secret in `sessions`, and forgets it once they have left', async () => {
     const { older, newer } = await startRotation('orders');
     const late = await certified.cluster.client({ secret: older, clientId: 'late' });

@@ -43,14 +43,23 @@ export async function describeSecretLoss(
   user: string,
   { users }: AuthorityStatus,
   replacedCa: string | null,
+  isNewerChosen: boolean,
   call: CommandCall,
 ): Promise<string | null> {
   const [newer, older] = new Map(users).get(user) ?? [];
   if (older === undefined) return null;
-  const replacesNewer = replacedCa !== null && newer === replacedCa && older !== replacedCa;
-  const secret = replacesNewer ? `the secret for the CA ${shortCaId(replacedCa)}` : 'the older secret';
-  const clients = await describeClients(user, [replacesNewer ? NEWER : OLDER], call);
-  return `${user} already has two secrets, so a new one would revoke ${secret}. ${clients === null ? 'No client is connected with it, but a program that is not running may need it' : `Connected with it: ${clients}`}`;
+  const replacesCa = replacedCa !== null && newer === replacedCa && older !== replacedCa;
+  const position = isNewerChosen || replacesCa ? NEWER : OLDER;
+  const secret = replacesCa
+    ? `the secret for the CA ${shortCaId(replacedCa)}`
+    : `the ${position === NEWER ? 'newer' : 'older'} secret`;
+  const clients = await describeClients(user, [position], call);
+  const usage =
+    clients === null
+      ? 'No client is connected with it, but a program that is not running may need it'
+      : `Connected with it: ${clients}`;
+  const remedy = position === OLDER ? '. If the newer secret was lost, add --replace-newer' : '';
+  return `${user} already has two secrets, so a new one would revoke ${secret}. ${usage}${remedy}`;
 }
 
 export async function describeForgetLoss(

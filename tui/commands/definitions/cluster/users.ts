@@ -101,6 +101,11 @@ export const USER_COMMANDS = {
         kind: 'text',
         help: 'issue the login secret for this certificate authority (CA), given by its ID or a part of its subject (default: the new CA while the CA is being replaced)',
       },
+      {
+        name: 'replace-newer',
+        kind: 'switch',
+        help: 'if the user has two secrets, revoke the newer one instead of the older, for example because it was lost',
+      },
     ],
     effect: 'reads',
     returns: '{user, may, secrets, secret, authority, removed?}',
@@ -123,7 +128,13 @@ export const USER_COMMANDS = {
     // Put the secret on its own line, so that the screen does not truncate it.
     screenResult: (result: UserResult) => ({ text: formatUser(result, '\n') }),
     run: ({ arguments: { name, action, what = [] }, flags }, call) =>
-      changeUser(name, action, what, { authority: flags.authority, isConfirmed: 'yes' in flags }, call),
+      changeUser(
+        name,
+        action,
+        what,
+        { authority: flags.authority, replacesNewer: flags['replace-newer'] === true, isConfirmed: 'yes' in flags },
+        call,
+      ),
     describeLoss: ({ arguments: { name } }, call) => describeRemovalLoss(name, call),
   }),
 } as const;
@@ -147,11 +158,17 @@ interface UserResult {
   readonly removed?: true;
 }
 
+interface UserFlags {
+  readonly authority: string | undefined;
+  readonly replacesNewer: boolean;
+  readonly isConfirmed: boolean;
+}
+
 async function changeUser(
   name: string,
   action: string,
   resources: readonly string[],
-  { authority, isConfirmed }: { readonly authority: string | undefined; readonly isConfirmed: boolean },
+  { authority, replacesNewer, isConfirmed }: UserFlags,
   call: CommandCall,
 ): Promise<CommandOutcome<UserResult>> {
   const { secretTemplate } = call;
@@ -166,8 +183,9 @@ async function changeUser(
   }
   if (resources.length > 0 && !isPermissionVerb(action))
     throw new ConcordError('USAGE', `too many arguments: \`user ${name} ${action}\` takes no further arguments`);
-  if (authority !== undefined && action !== 'secret')
-    throw new ConcordError('USAGE', `--authority applies only to \`user ${name} secret\``);
+  const secretFlag = authority !== undefined ? '--authority' : replacesNewer && '--replace-newer';
+  if (secretFlag && action !== 'secret')
+    throw new ConcordError('USAGE', `${secretFlag} applies only to \`user ${name} secret\``);
   const cluster = await call.cluster();
   const toUserResult = (receipt: CallResponse<ResultOf<'user.set'>>): UserResult => {
     const [may, secrets] = receipt.value;
@@ -183,14 +201,16 @@ async function changeUser(
     const { currentCaId, nextCaId, nodes } = caStatus;
     const targetCa = authority === undefined ? (nextCaId ?? currentCaId) : findAuthority(caStatus, authority);
     const replaces = targetCa !== currentCaId || nextCaId !== null;
-    await requireConfirmation(() => describeSecretLoss(name, caStatus, replaces ? targetCa : null, call));
+    await requireConfirmation(() =>
+      describeSecretLoss(name, caStatus, replaces ? targetCa : null, replacesNewer, call),
+    );
     const generate = (id: string) =>
       generateSecret(name, { tls_name: secretTemplate.tls_name, authorityId: Buffer.from(id, 'hex') });
     // A new user must be able to connect both before and after the CA rotation.
     const currentCaSecrets = isNewUser && targetCa !== currentCaId ? [generate(currentCaId)] : [];
     for (const oldSecret of currentCaSecrets) await addSecret(cluster, oldSecret, false, options);
     const secret = generate(targetCa);
-    const receipt = await addSecret(cluster, secret, replaces, options);
+    const receipt = await addSecret(cluster, secret, replacesNewer ? 'newer' : replaces, options);
     return outcomeOf(receipt, {
       ...toUserResult(receipt),
       secret: [...currentCaSecrets, secret].map(({ text }) => text).join('\n'),
