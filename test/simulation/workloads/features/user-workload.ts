@@ -102,7 +102,7 @@ export class UserWorkload implements ClientWorkload {
     if (dice.happens(MONITORING_CHANCE)) return this.#attemptAccess(client, MONITOR_PERMISSION);
     const resource = dice.pick(RESOURCES);
     const level = dice.pick<NameLevel>(
-      resource.kind === 'queue' ? ['read', 'write', 'produce', 'produce'] : ['read', 'write'],
+      resource.kind === 'queue' ? ['read', 'write', 'produce', 'consume'] : ['read', 'write'],
     );
     return this.#attemptAccess(client, { ...resource, level });
   }
@@ -116,8 +116,9 @@ export class UserWorkload implements ClientWorkload {
   }
 
   async drain(client: Cluster): Promise<void> {
-    for (const { kind, names } of RESOURCES) if (kind === 'queue') await client.queue(names).purge();
-    while ((await client.command('queue.dequeue', [0], { queue: INBOX_PERMISSION.names })).value !== null);
+    // A purge would hide messages from the check that each one is delivered.
+    for (const { kind, names: queue } of [...RESOURCES, INBOX_PERMISSION])
+      if (kind === 'queue') while ((await client.command('queue.dequeue', [0], { queue })).value !== null);
   }
 
   check(): void {
@@ -248,6 +249,7 @@ function accessResource(
   if (kind === 'queue') {
     const queue = client.queue(names);
     if (level === 'produce') return queue.enqueue(value, options);
+    if (level === 'consume') return client.command('queue.dequeue', [0], { ...options, queue: names });
     return level === 'read' ? queue.peek({ ...options, n: 1 }) : queue.resume(options);
   }
   const cache = client.cache();
