@@ -10,7 +10,7 @@ import { OPERATIONS, type OperationName } from '../../../../protocol/schema/oper
 import { type Permission, parsePermissions } from '../../../../protocol/schema/primitives/permissions.js';
 import { packPermissions } from '../../../../protocol/schema/services/users.js';
 import { hashSecret } from '../../../../protocol/secrets/secret.js';
-import { buildArgument } from '../../../support/protocol/marked-arguments.js';
+import { buildArgument, listParameters } from '../../../support/protocol/marked-arguments.js';
 import { createCommandContext, runLine } from '../../../support/tui/command-fakes.js';
 import { SimulatedCluster } from '../../cluster/cluster.js';
 import { expectFailure, makeLeader } from '../scenario-helpers.js';
@@ -113,10 +113,14 @@ describe('a user with the permission `monitor`', () => {
   });
 
   it('gets no stored data from any operation that the declarations permit', async () => {
-    const added: string[] = [];
-    for (const name of Object.keys(OPERATIONS) as OperationName[]) {
+    const added = new Set<string>();
+    // The required access can depend on an optional parameter, or on the items of a list.
+    const variants = (Object.keys(OPERATIONS) as OperationName[]).flatMap((name) =>
+      ['', ...listParameters(OPERATIONS[name].argument, name)].map((target) => ({ name, target })),
+    );
+    for (const { name, target } of variants) {
       const operation = OPERATIONS[name];
-      const variation = { target: '', numbers: { most: 100 }, random: undefined };
+      const variation = { target, numbers: { most: 100 }, random: undefined };
       const argument = name === 'queue.list' ? ['*', '', 100] : buildArgument(operation.argument, name, variation);
       const needs = operation.needs(encode(argument), 'jobs');
       const permits = (rights: Permission[]) => findMissingPermission(rights, needs, () => false) === undefined;
@@ -126,12 +130,12 @@ describe('a user with the permission `monitor`', () => {
       expect(findMarkers(response), name).to.deep.equal([]);
       if (permits([])) continue;
       expect(response, name).to.have.property('value');
-      added.push(name);
+      added.add(name);
     }
-    expect(added).to.have.members([
+    expect([...added]).to.have.members([
       ...['member.list', 'member.page', 'shard.map'],
       ...['queue.list', 'queue.size', 'queue.find', 'queue.counts', 'queue.settings', 'queue.throttling'],
-      'bullmq.status',
+      ...['queue.bytes', 'bullmq.status'],
     ]);
   });
 
