@@ -94,12 +94,10 @@ export function underRules(
   rulesVersion: number,
 ): readonly AccessRequirement[] {
   if (rulesVersion >= RULES_V11) return requirements;
-  let consumed: string | undefined;
   return requirements.flatMap((requirement): AccessRequirement[] => {
     if (!('name' in requirement) || requirement.name === null) return [requirement];
-    const { level, name } = requirement;
-    if (level === 'produce' && name === consumed) return [];
-    if (level === 'consume') consumed = name;
+    const { level, since = 0 } = requirement;
+    if (since > rulesVersion) return [];
     return [{ ...requirement, level: level === 'read' ? level : 'write', or: [] }];
   });
 }

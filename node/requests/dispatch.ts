@@ -11,16 +11,14 @@ import type { NodeFiles } from '../files/node-files.js';
 import { type Login, type RequestDescription, sendFailure } from '../network/client.js';
 import type { ClientConnection } from '../network/clients.js';
 import type { Groups } from '../replication/groups/groups.js';
-import type { Replica } from '../replication/replicas/replica.js';
 import { accessStateOf, checkLogin, checkPermissions } from './access.js';
 import type { AdminHandler } from './admin.js';
 import { isMonitoring, isRestricted } from './admin-permissions.js';
 import type { AuditLog } from './audit.js';
 import type { CommandHandler } from './commands.js';
 import { withFileContents } from './file-contents.js';
+import { checkAdoption, restrictRequest } from './queue-restrictions.js';
 import type { ReadHandler } from './reads.js';
-import { checkReceivedJob } from './received-jobs.js';
-import { withLeaderHint } from './redirects.js';
 import { requiredAccessOf } from './required-permissions.js';
 import { scopeListing } from './scoped-listing.js';
 import type { SessionAddresses } from './session-addresses.js';
@@ -40,8 +38,6 @@ export interface RequestHandlers {
   readonly cache: NodeCache;
   readonly renewalGate: RenewalGate;
   readonly files: NodeFiles;
-  now(): number;
-  notLeaderError(replica: Replica): ConcordError;
   /** Reports an exception, and returns the error for the request that caused it. */
   reportException(what: string, error: unknown): ConcordError;
   /** Returns an error if this node cannot serve requests for any Raft group now, and otherwise null. */
@@ -108,24 +104,15 @@ function admitRequest(handlers: RequestHandlers, client: ClientConnection, messa
     return;
   }
   // A queued request is charged only for its own bytes.
-  const copy = toOwnedMessage(message);
+  const copy = Object.fromEntries(
+    Object.entries(message).map(([name, value]) => [name, Buffer.isBuffer(value) ? toOwned(value) : value]),
+  ) as unknown as WireMessage;
   client.enqueue(correlation, bytes, () => dispatchSafely(handlers, client, copy));
 }
 
-function toOwnedMessage(message: WireMessage): WireMessage {
-  return Object.fromEntries(
-    Object.entries(message).map(([name, value]) => [name, Buffer.isBuffer(value) ? toOwned(value) : value]),
-  ) as unknown as WireMessage;
-}
-
-function dispatchSafely(
-  handlers: RequestHandlers,
-  client: ClientConnection,
-  message: WireMessage,
-  isCurrent = false,
-): void {
+function dispatchSafely(handlers: RequestHandlers, client: ClientConnection, message: WireMessage): void {
   try {
-    dispatch(handlers, client, message, isCurrent);
+    dispatch(handlers, client, message);
   } catch (error) {
     sendFailure(
       client,
@@ -135,41 +122,27 @@ function dispatchSafely(
   }
 }
 
-/** `isCurrent`: the replica of the request's Raft group has passed a read barrier since the request arrived. */
-function dispatch(handlers: RequestHandlers, client: ClientConnection, message: WireMessage, isCurrent = false): void {
+function dispatch(handlers: RequestHandlers, client: ClientConnection, message: WireMessage): void {
   const { groups, reads, commands, admin, status } = handlers;
   let denial: ConcordError | null = null;
   if (client.login !== null && 'correlation' in message) {
     const access = requiredAccessOf(message);
     denial = authorize(groups, client.login, message, access);
     const { user } = client.login;
-    const scoped = denial?.code === 'FORBIDDEN' && scopeListing(message, user, groups.users.find(user)?.rights ?? []);
+    const rights = denial === null || denial.code === 'FORBIDDEN' ? (groups.users.find(user)?.rights ?? []) : [];
+    const scoped = denial?.code === 'FORBIDDEN' && scopeListing(message, user, rights);
     if (scoped instanceof ConcordError) denial = scoped;
     else if (scoped) {
       dispatch(handlers, client, scoped);
       return;
     }
-    if (!isCurrent) client.track(message.correlation, { kind: message.kind, description: access });
-    const verdict = denial ?? checkReceivedJob(groups, client.login.user, message, access, isCurrent);
-    if (verdict !== null && 'replica' in verdict) {
-      const copy = toOwnedMessage(message);
-      verdict.replica.confirmRead(handlers.now() + verdict.wait_ms, (error) => {
-        if (error === null) dispatchSafely(handlers, client, copy, true);
-        else
-          sendFailure(
-            client,
-            message.correlation,
-            withLeaderHint(error, () => handlers.notLeaderError(verdict.replica)),
-          );
-      });
-      return;
-    }
-    denial = verdict;
+    client.track(message.correlation, { kind: message.kind, description: access });
+    denial ??= checkAdoption(groups, message, access, user, rights);
+    if (denial === null) message = restrictRequest(message, access, rights);
   }
   if (denial !== null && 'correlation' in message) {
-    const isForbiddenCommand = denial.code === 'FORBIDDEN' && message.kind === 'command';
-    if (isForbiddenCommand && handlers.checkReady() === null && commands.submitForbidden(client, message, denial))
-      return;
+    const command = denial.code === 'FORBIDDEN' && message.kind === 'command' && message;
+    if (command && handlers.checkReady() === null && commands.submitForbidden(client, command, denial)) return;
     handlers.audit.logRejection(client, message, denial);
     sendFailure(client, message.correlation, denial);
     return;

@@ -342,6 +342,8 @@ export class BullMQClients {
       ['free_dedup', { text: random.pick(IDS) }],
     ]);
     const job = action === 'free_dedup' ? '' : this.#pickJobId(queue, state);
+    if (this.#shared.pair.rulesVersion >= RULES_V11 && random.chance(0.1))
+      this.#send('bullmq.change', queue, [job, 'progress', [['text', '1']], true]);
     this.#followCursor(
       `change ${action}`,
       (cursor) =>

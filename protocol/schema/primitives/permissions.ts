@@ -60,13 +60,6 @@ export interface Permission {
   readonly names: string;
 }
 
-export interface ReceivedJob {
-  /** A native job ID, or BullMQ's job id. */
-  readonly id: number | string;
-  /** `delivered` also covers the time after the job's attempt. */
-  readonly mustBe: 'in flight' | 'delivered';
-}
-
 /** One access that a request requires. A request is authorized only if all its requirements are met. */
 export type AccessRequirement =
   /** Access to one name, or to every name that matches `name` (`isPattern`) or starts with it (`isPrefix`). */
@@ -78,8 +71,10 @@ export type AccessRequirement =
       readonly isPrefix?: true;
       /** Other access, of which any one suffices instead. */
       readonly or?: readonly AccessRequirement[];
-      /** A job for which `consume` suffices only if a worker has received it. */
-      readonly job?: ReceivedJob;
+      /** For a user who lacks this level on the name, the node restricts the request (see `Operation.restrict`). */
+      readonly restrictedBelow?: 'read' | 'write';
+      /** The rules version that added this requirement to those of a waiting command. */
+      readonly since?: number;
     }
   /** Access to at least one name of this kind. Used for file chunks, which belong to no path. */
   | { readonly level: 'read' | 'write'; readonly kind: ResourceKind; readonly name: null }

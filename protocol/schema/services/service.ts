@@ -105,6 +105,11 @@ export interface Operation<A, R, F extends OperationKind = OperationKind, L = Ar
   readonly isStillServed?: boolean;
   /** Returns the access that the caller must have. @throws if `body` is not a valid argument */
   needs(body: Buffer, name: string): readonly AccessRequirement[];
+  /**
+   * Returns the argument with which the request runs for a user who is below a requirement's `restrictedBelow`. State
+   * machines know no permissions, so the argument carries the restriction. Default: sets the parameter `restricted`.
+   */
+  restrict?(argument: A): A;
   /** What the command leaves active (a wait, a hold), which must end if the user loses permission. Default: none. */
   readonly lasting?: readonly LastingEffect[];
   /** True if the command is idempotent and can be sent with sequence number 0, outside its session's order. */
@@ -158,7 +163,18 @@ function createOperation<L extends Argument, R>(
   kind: OperationKind,
   spec: OperationSpec<L, R>,
 ): Operation<unknown, R> {
-  const { text, summary = text, grows = false, needs, staged, subscription, argumentSince, audit, ...rest } = spec;
+  const {
+    text,
+    summary = text,
+    grows = false,
+    needs,
+    staged,
+    subscription,
+    argumentSince,
+    audit,
+    restrict,
+    ...rest
+  } = spec;
   const { argument } = spec;
   const toFields = argument.toFields as (value: unknown) => Decoded<L>;
   const toWire = (fields: unknown) => fields && argument.toTuple(fields);
@@ -190,6 +206,7 @@ function createOperation<L extends Argument, R>(
               details: (value) => audit.details?.(toFields(value)) ?? {},
             },
     }),
+    ...(restrict && { restrict: (value) => toWire(restrict(toFields(value))) }),
     ...(staged && { staged: (value) => staged(toFields(value)) }),
     ...(subscription && {
       subscription: {

@@ -256,8 +256,54 @@ describe('the verbs produce and consume', function () {
       expect(problems).to.deep.equal([]);
     });
 
+    for (const childCount of [1, 300])
+      it(`keep a producer from adopting another job in a flow of ${childCount + 1} jobs`, async () => {
+        const name = `invoices${childCount}`;
+        const operator = await application('operate');
+        await operator.queue(name).add('secret', {}, { jobId: 'taken' });
+        await (await operator.worker(name, null).getNextJob('token'))?.moveToCompleted('secret', 'token', false);
+        const app = await application(`produce queue={bull}${name} write queue={bull}own`);
+        const children = Array.from({ length: childCount }, (_, i) => ({
+          name: 'a',
+          queueName: name,
+          opts: { jobId: i === childCount - 1 ? 'taken' : `new${i}` },
+        }));
+        const flow = { name: 'parent', queueName: 'own', opts: { jobId: name }, children };
+        await app.flows().add(flow);
+        const parent = (await app.queue('own').getJob(name)) as Job;
+        expect(await parent.getChildrenValues()).to.deep.equal({});
+        // Adding the flow again finds its own children.
+        await app.flows().add(flow);
+        expect((await parent.getDependenciesCount()).unprocessed).to.equal(childCount - 1);
+        await parent.remove();
+        expect((await operator.queue(name).getJob('taken'))?.returnvalue).to.equal('secret');
+      });
+
+    it("keep a producer from taking the id of a scheduler's run", async () => {
+      const queue = (await application('produce queue={bull}daily')).queue('daily');
+      await expectForbidden({ add: () => queue.add('a', {}, { jobId: 'repeat:daily:2000000000000' }) });
+    });
+
+    it("keep the retry settings of a native queue whose name has the form of BullMQ's", async () => {
+      const { operator } = certified;
+      await operator.queue('{shop}limited').settings({ max_deliver: 3 });
+      await operator.queue('{shop}busy').produce(1);
+      const factory = createBullMQBackend(await connectWith('produce queue={shop}*'));
+      const add = async (name: string) => {
+        const queue = opened.adopt(new Queue(name, { connection, prefix: 'shop' }, factory), (queue) => queue.close());
+        await queue.add('a', {});
+        await queue.add('b', {});
+      };
+      await expectForbidden({ limited: () => add('limited'), busy: () => add('busy') });
+      await add('new');
+      expect(await operator.queue('{shop}limited').settings()).to.include({ max_deliver: 3 });
+    });
+
     it('keep a worker from the jobs that it has not received', async () => {
-      await (await application('operate')).queue('later').add('a', {}, { jobId: 'a', delay: 3_600_000 });
+      const operator = await application('operate');
+      await operator.queue('later').add('a', {}, { jobId: 'a', delay: 3_600_000 });
+      await operator.queue('later').add('done', {}, { jobId: 'done' });
+      await (await operator.worker('later', null).getNextJob('token'))?.moveToCompleted(1, 'token', false);
       const backend = (await application('consume queue={bull}later')).queue('later').getBackend();
       await expectForbidden({
         progress: () => backend.updateProgress('a', 1),
@@ -265,6 +311,8 @@ describe('the verbs produce and consume', function () {
         data: () => backend.updateData({ id: 'a' } as never, {}),
         priority: () => backend.changePriority('a', 1),
         children: () => backend.getProcessedChildrenValues('a'),
+        finishedData: () => backend.updateData({ id: 'done' } as never, {}),
+        finishedLog: () => backend.clearLogs('done'),
       });
     });
   });

@@ -21,6 +21,7 @@ import type { Tables } from '../../../engine/tables/tables.js';
 import type { BlockedKey } from '../../transactions/direct-keys.js';
 import type { TransactionService } from '../../transactions/transaction-service.js';
 import { withQueueName } from '../commands/commands.js';
+import { checkReceived } from '../commands/received-jobs.js';
 import { ENCODED_NO_MESSAGES } from '../consumers/consumers.js';
 import type { JobUpdateService } from '../extensions/job-update-service.js';
 import type { ShardQueueService } from '../queues.js';
@@ -34,7 +35,7 @@ import { JobUploads } from './job-uploads.js';
 import { KeyListings } from './key-listings.js';
 import { isQueueKey } from './queue-keys.js';
 import { readInventory, reserve } from './queue-moves.js';
-import type { BullMQContext } from './stored-jobs.js';
+import type { BullMQContext, JobReference } from './stored-jobs.js';
 import { StoredJobs } from './stored-jobs.js';
 
 type KeyedOperation = 'bullmq.add' | 'bullmq.change' | 'bullmq.manage' | 'bullmq.schedule';
@@ -61,6 +62,8 @@ export class BullMQService implements GroupService<typeof BULLMQ_SERVICE> {
     const schedulers = new JobSchedulers(jobs);
     const listings = new KeyListings(jobs.keys);
     queues.flows.open.hasOldWorker = (queue, at) => jobs.readKey(queue, 'meta', '', at)?.['worker'] !== undefined;
+    const checkJob = (restricted: boolean, queue: string, job: JobReference, acceptsFinished = false) =>
+      restricted ? checkReceived(jobs.lifecycle, queue, jobs.find(queue, job), acceptsFinished) : undefined;
     this.handlers = {
       'bullmq.add': this.#withKeys('bullmq.add', (argument, context) => this.#uploads.add(argument, context)),
       'bullmq.stage': (argument, command, at, effects) =>
@@ -70,21 +73,36 @@ export class BullMQService implements GroupService<typeof BULLMQ_SERVICE> {
         queues.consumers.endedSessions.markClosing(session);
         return encodeResult(true);
       },
-      'bullmq.change': this.#withKeys('bullmq.change', (argument, context) => changes.change(argument, context)),
+      'bullmq.change': this.#withKeys('bullmq.change', (argument, context) => {
+        const { restricted, job, action } = argument;
+        return (
+          checkJob(restricted, context.queue, job, action === 'log' || action === 'progress') ??
+          changes.change(argument, context)
+        );
+      }),
       'bullmq.manage': this.#withKeys('bullmq.manage', (argument, context) => bulkCalls.manage(argument, context)),
-      'bullmq.schedule': this.#withKeys('bullmq.schedule', (argument, context) =>
-        schedulers.schedule(argument, context),
+      'bullmq.schedule': this.#withKeys(
+        'bullmq.schedule',
+        (argument, context) =>
+          checkJob(argument.restricted, context.queue, fromPairs(argument.fields).producer ?? '', true) ??
+          schedulers.schedule(argument, context),
       ),
       'bullmq.reserve': (argument, command, at, effects) =>
         this.#run(command, at, effects, (context) => reserve(jobs, argument, context)),
       'bullmq.inventory': withQueueName((argument, queue, now) => readInventory(jobs, queue, argument, now)),
-      'bullmq.job': withQueueName((argument, queue, now) => readJob(jobs, queue, argument, now)),
+      'bullmq.job': withQueueName(
+        (argument, queue, now) =>
+          checkJob(argument.restricted, queue, argument.job) ?? readJob(jobs, queue, argument, now),
+      ),
       'bullmq.list': withQueueName((argument, queue) => readList(jobs, queue, argument)),
       'bullmq.status': withQueueName((argument, queue, now) => readStatus(jobs, queue, argument, now)),
       'bullmq.expiring': (argument, _query, now) => readExpiring(jobs, argument, now),
       'bullmq.schedulers': withQueueName((argument, queue, now) => listings.listSchedulers(queue, argument, now)),
       'bullmq.values': withQueueName((argument, queue) => listings.listValues(queue, argument)),
-      'bullmq.children': withQueueName((argument, queue, now) => readChildren(jobs, queue, argument, now)),
+      'bullmq.children': withQueueName(
+        (argument, queue, now) =>
+          checkJob(argument.restricted, queue, argument.job, true) ?? readChildren(jobs, queue, argument, now),
+      ),
     };
   }
 

@@ -11,6 +11,7 @@ import type { BlockedKey } from '../../transactions/direct-keys.js';
 import { jobDataFullError, queueFullError, ZERO_VOLUME } from '../core/capacity.js';
 import type { JobKey } from '../core/job-feature.js';
 import type { Flows } from '../flows/flows.js';
+import { isSameJob } from '../flows/open-flows.js';
 import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
 import { dueTimeAfter } from '../lifecycle/message-lifecycle.js';
 import type { IncomingJob } from '../successors/new-jobs.js';
@@ -104,7 +105,9 @@ export class JobIntake {
   ): AddVerdict {
     const { open } = this.#flows;
     if (parent !== undefined && fields.parent !== undefined) {
-      if (!open.canAttach([queue, id], parent, at)) return REFUSALS.otherParent;
+      const linked = fields.restricted ? this.#flows.links.get(queue, id)?.parent : parent;
+      if (linked === undefined || !isSameJob(linked, parent) || !open.canAttach([queue, id], parent, at))
+        return REFUSALS.otherParent;
       const { policy, json: parentText } = PARENT.toFields(fields.parent);
       this.#jobs.openFlow(parent, at);
       open.attach([queue, id], key, parent, policy, this.#jobs.resultOf(queue, id));

@@ -14,6 +14,7 @@ import { stateNameAt } from '../core/state-names.js';
 import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
 import type { RetainedJob } from '../retention/retained-jobs.js';
 import { timeUntilStateChange } from './queries.js';
+import { checkReceived } from './received-jobs.js';
 
 export type JobRow = NonNullable<ResultOf<'queue.get'>>;
 
@@ -42,7 +43,7 @@ export function getJob(
 export function lookUpJob(
   lifecycle: MessageLifecycle,
   queue: string,
-  { key, unique, group = '', with_body, ...given }: FieldsOf<'queue.lookup'>,
+  { key, unique, group = '', with_body, restricted, ...given }: FieldsOf<'queue.lookup'>,
   now: Instant,
 ): OutcomeOf<'queue.lookup'> {
   const { identities, uniqueJobs, retention, messages } = lifecycle;
@@ -52,6 +53,8 @@ export function lookUpJob(
     given.id ??
     (unique === undefined ? identities.findId(queue, key) : uniqueJobs.findId(queue, group, unique, now.date));
   if (id === undefined || !lifecycle.hasJob(queue, id)) return encodeResult([]);
+  const forbidden = restricted ? checkReceived(lifecycle, queue, id) : undefined;
+  if (forbidden !== undefined) return forbidden;
   const body = with_body ? (messages.find(queue)?.findBody(id) ?? retention.completed.get(queue, id)?.body) : undefined;
   return encodeResult(toPairs({ id, body: body ?? undefined }));
 }

@@ -15,6 +15,7 @@ import {
 } from '../../../engine/service.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import { withQueueName } from '../commands/commands.js';
+import { checkReceived } from '../commands/received-jobs.js';
 import type { JobKey } from '../core/job-feature.js';
 import { RESPONSE_BYTES_MAX } from '../core/limits.js';
 import { stateNameAt } from '../core/state-names.js';
@@ -25,7 +26,11 @@ import type { ShardQueueService } from '../queues.js';
 export class FlowService implements GroupService<typeof FLOW_SERVICE> {
   readonly declaration = FLOW_SERVICE;
   readonly handlers: Handlers<typeof FLOW_SERVICE> = {
-    'queue.children': withQueueName((argument, queue) => this.#listChildren(queue, argument)),
+    'queue.children': withQueueName(
+      (argument, queue) =>
+        (argument.restricted ? checkReceived(this.#queues.lifecycle, queue, argument.id, true) : undefined) ??
+        this.#listChildren(queue, argument),
+    ),
   };
   readonly #queues: ShardQueueService;
   readonly #flows: Flows;

@@ -81,7 +81,7 @@ export function createSettingsMethods(queue: NativeQueue) {
   }
 
   async function getQueueMetaField(field: string): Promise<string | null> {
-    return (await (isNativeField(field) ? readNativeFields() : getQueueMeta()))[field] ?? null;
+    return (isNativeField(field) ? await readNativeFields() : (await readMetadata(queue)).fields)?.[field] ?? null;
   }
 
   return {

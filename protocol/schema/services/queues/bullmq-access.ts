@@ -1,10 +1,11 @@
 /** The permissions that BullMQ's calls need, and the cache keys that the permissions on a queue cover. */
-import type { AccessRequirement, NameLevel, ReceivedJob } from '../../primitives/permissions.js';
+import type { AccessRequirement, NameLevel } from '../../primitives/permissions.js';
 import { bullMQKeyOf, parseBullMQKey, parseBullMQQueue } from './bullmq-format.js';
 import { jobAccess, queueAccess } from './queue-access.js';
 import { queueOrDefault } from './queue-model.js';
 
 interface Addition {
+  readonly id: string;
   readonly queue?: string | undefined;
   readonly parent?: readonly [queue: string, ...unknown[]] | undefined;
   readonly dedup?: string | undefined;
@@ -14,12 +15,21 @@ interface Addition {
 }
 
 /** Returns the access for a command that gives its queue BullMQ's settings, which only `write` may do to a native one. */
-export const adoptingAccess = (...[queue, ...levels]: Parameters<typeof queueAccess>): AccessRequirement =>
+export const adoptingAccess = (...[queue, ...levels]: Parameters<typeof queueAccess>) =>
   parseBullMQQueue(queue) === undefined ? queueAccess(queue, 'write') : queueAccess(queue, ...levels);
 
-/** A worker can add children to its own job. An import needs `write`, because it sets states and results. */
+/** A job with such an id would take the place of a scheduler's next run, and so end its schedule. */
+const SCHEDULED_ID = /^repeat:.*:\d+$/s;
+
+/**
+ * A worker can add children to a job of its queue. An import needs `write`, because it sets states and results. So does
+ * making an existing job a child, because the parent could then read its result and remove it.
+ */
 export function accessToAdd(jobs: readonly Addition[], name: string): AccessRequirement[] {
-  const level = jobs.some(({ history, record }) => (history ?? record) !== undefined) ? 'write' : 'produce';
+  const level = jobs.some(({ id, history, record }) => (history ?? record) !== undefined || SCHEDULED_ID.test(id))
+    ? 'write'
+    : 'produce';
+  const canAttach = jobs.some(({ id, parent }) => id !== '' && parent !== undefined);
   const isTargetByQueue = new Map([[queueOrDefault(name), true]]);
   const keys: AccessRequirement[] = [];
   for (const { queue = name, parent, dedup, ttl_ms } of jobs) {
@@ -34,27 +44,28 @@ export function accessToAdd(jobs: readonly Addition[], name: string): AccessRequ
       });
   }
   const queues = Array.from(isTargetByQueue, ([queue, isTarget]) =>
-    isTarget ? adoptingAccess(queue, level) : adoptingAccess(queue, 'produce', 'consume'),
+    isTarget
+      ? { ...adoptingAccess(queue, level), ...(canAttach && { restrictedBelow: 'write' as const }) }
+      : adoptingAccess(queue, 'produce', 'consume'),
   );
   return [...queues, ...keys];
 }
 
-/** The changes that a worker makes to its own job. Its listeners can log after the attempt has ended. */
-const WORKER_CHANGES: Readonly<Record<string, ReceivedJob['mustBe']>> = {
-  progress: 'delivered',
-  log: 'delivered',
-  trim_log: 'delivered',
-  data: 'in flight',
-  priority: 'in flight',
-  detach: 'in flight',
-  free_dedup: 'in flight',
-};
+/** The changes that a worker makes to its own job. */
+const WORKER_CHANGES: ReadonlySet<string> = new Set([
+  'progress',
+  'log',
+  'trim_log',
+  'data',
+  'priority',
+  'detach',
+  'free_dedup',
+]);
 
-export function accessToChange(queue: string, job: ReceivedJob['id'], action: string): AccessRequirement | undefined {
+export function accessToChange(queue: string, job: number | string, action: string): AccessRequirement | undefined {
   if (action === 'extend') return queueAccess(queue, 'consume');
-  const mustBe = WORKER_CHANGES[action];
   // Without a job, `free_dedup` frees the id of any holder.
-  return mustBe === undefined || job === '' ? undefined : jobAccess(queue, 'write', job, mustBe);
+  return WORKER_CHANGES.has(action) && job !== '' ? jobAccess(queue, 'write') : undefined;
 }
 
 export function accessToManage(queue: string, action: string): AccessRequirement | undefined {
@@ -62,11 +73,10 @@ export function accessToManage(queue: string, action: string): AccessRequirement
   return action === 'open' || action === 'record_events' ? adoptingAccess(queue, 'produce', 'consume') : undefined;
 }
 
-/** `producer` is the job whose worker adds the scheduler's next run, or undefined for a change of the scheduler. */
-export function accessToSchedule(queue: string, id: string, producer: string | undefined): AccessRequirement[] {
+export function accessToSchedule(queue: string, id: string, action: string): AccessRequirement[] {
   const key = { level: 'write', kind: 'key', name: bullMQKeyOf(queue, 'scheduler', id) } as const;
-  if (producer === undefined) return [queueAccess(queue, 'write'), key];
-  return [jobAccess(queue, 'write', producer, 'delivered'), { ...key, or: [queueAccess(queue, 'consume')] }];
+  if (action !== 'advance') return [queueAccess(queue, 'write'), key];
+  return [jobAccess(queue, 'write'), { ...key, or: [queueAccess(queue, 'consume')] }];
 }
 
 const UUID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;

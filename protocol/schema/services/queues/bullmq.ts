@@ -24,7 +24,7 @@ import { accessToAdd, accessToChange, accessToManage, accessToSchedule, adopting
 import { type BullMQKeyKind, bullMQKeyOf } from './bullmq-format.js';
 import { CHILD_STANDINGS, OPEN_CHILD_POLICIES } from './flows.js';
 import { LOG_LINES } from './job-updates.js';
-import { CONSUMES_JOBS, jobAccess, queueAccess } from './queue-access.js';
+import { CONSUMES_JOBS, jobAccess, queueAccess, RESTRICTED } from './queue-access.js';
 import {
   BODY,
   body,
@@ -147,6 +147,7 @@ const JOB_FIELDS = namedFields({
   failure: text(20_000),
   result: { ...opaqueBytes('result', LIMITS.body_bytes_max), since: 7 },
   record: tuple(count, oneOf('unprocessed', 'processed', 'ignored', 'failed'), flag),
+  restricted: { ...flag, since: 11 },
 });
 export const BULLMQ_JOB = params(
   BODY,
@@ -234,7 +235,17 @@ export type FetchFields = ValuesByName<FieldValue<typeof FETCH>[number]>;
 export type ChangeFields = ValuesByName<FieldValue<typeof CHANGE_FIELDS>[number]>;
 export type SchedulerFields = ValuesByName<FieldValue<typeof SCHEDULER_FIELDS>[number]>;
 
-const toAdditions = (jobs: readonly BullMQJob[]) => jobs.map((job) => fromPairs(BULLMQ_JOB.toFields(job).fields));
+const toAdditions = (jobs: readonly BullMQJob[]) =>
+  jobs.map(BULLMQ_JOB.toFields).map(({ id, fields }) => Object.assign(fromPairs(fields), { id }));
+
+/** Each job carries the restriction, because a staged job is added in a later log entry. */
+const restrictJobs = (jobs: readonly BullMQJob[]): BullMQJob[] =>
+  jobs.map(([body, name, id, fields]) => [
+    body,
+    name,
+    id,
+    [...fields.filter(([field]) => field !== 'restricted'), ['restricted', true]],
+  ]);
 
 function accessToList(queue: string, kind: BullMQKeyKind): AccessRequirement[] {
   return [{ level: 'read', kind: 'key', name: bullMQKeyOf(queueOrDefault(queue), kind), isPrefix: true }];
@@ -324,13 +335,14 @@ export const BULLMQ_SERVICE = {
       lasting: ['wait'],
       grows: true,
       needs: ({ jobs }, queue) => accessToAdd(toAdditions(jobs), queue),
+      restrict: (fields) => ({ ...fields, jobs: restrictJobs(fields.jobs) }),
       argument: params(
         NOW,
         param('jobs', JOBS, 'the jobs to add'),
         param('options', namedFields({ atomic: flag, staged: tuple(upload, count) }), 'the options of the command'),
       ),
       result: list(either(jobId, u32), JOBS_MAX),
-      description: `Adds BullMQ jobs. A job with \`children\` waits until that many \`expected\` children have been attached and have ended. The fields from \`dedup\` to \`keep_last\` are BullMQ's deduplication options. An imported job has \`history\`, and starts as failed if it also has a \`failure\`, or as completed if it has a \`result\`. Its custom job id can be a number that \`bullmq.reserve\` has reserved. An item with \`record\`, which is \`[position, standing, whether the parent must fail]\`, adds no job: it appends an imported child to \`parent\`, and its body is that child's result. \`staged\` is \`[upload, number of jobs]\`, and commits the jobs of \`bullmq.stage\` after these. Result: for each job, the job id that holds it, or the number of a refusal. Without \`atomic\`, the result can end early, and the client must resend the other jobs. ${WAITS}`,
+      description: `Adds BullMQ jobs. A job with \`children\` waits until that many \`expected\` children have been attached and have ended. The fields from \`dedup\` to \`keep_last\` are BullMQ's deduplication options. An imported job has \`history\`, and starts as failed if it also has a \`failure\`, or as completed if it has a \`result\`. Its custom job id can be a number that \`bullmq.reserve\` has reserved. An item with \`record\`, which is \`[position, standing, whether the parent must fail]\`, adds no job: it appends an imported child to \`parent\`, and its body is that child's result. A \`restricted\` job is refused if its id is that of an existing job with another \`parent\` or none; the node sets this field for a user without \`write\`. \`staged\` is \`[upload, number of jobs]\`, and commits the jobs of \`bullmq.stage\` after these. Result: for each job, the job id that holds it, or the number of a refusal. Without \`atomic\`, the result can end early, and the client must resend the other jobs. ${WAITS}`,
       text: ({ jobs }, queue) => `${queuePrefix(queue)}bullmq add ${jobs.length}`,
       summary: ({ jobs }, queue) => `${queuePrefix(queue)}add ${formatCounted(jobs.length, 'BullMQ job')}`,
     }),
@@ -338,6 +350,7 @@ export const BULLMQ_SERVICE = {
       ...WRITE,
       grows: true,
       needs: ({ jobs }, queue) => accessToAdd(toAdditions(jobs ?? []), queue),
+      restrict: (fields) => ({ ...fields, jobs: restrictJobs(fields.jobs ?? []) }),
       argument: params(
         param('upload', upload, 'a number that the client chooses'),
         param('jobs', orNull(JOBS), 'the jobs to store'),
@@ -401,6 +414,7 @@ export const BULLMQ_SERVICE = {
           'free_dedup',
         ),
         fields(CHANGE_FIELDS),
+        RESTRICTED,
       ),
       result: CHANGE_RESULT,
       description: `Changes one BullMQ job. The fields \`text\` and \`value\` are the arguments of BullMQ's call. For the action \`data\`, the \`reference\` of a chunked value replaces \`text\`. Result: the removal of a large flow returns a cursor that is not empty, with which the client repeats the command. ${REFUSED} ${WAITS}`,
@@ -461,12 +475,12 @@ export const BULLMQ_SERVICE = {
       audit: { covers: ({ action }) => action === 'remove', details: ({ id }) => ({ id }) },
       ...WRITE,
       lasting: ['wait'],
-      needs: ({ id, action, fields }, queue) =>
-        accessToSchedule(queue, id, action === 'advance' ? (fromPairs(fields).producer ?? '') : undefined),
+      needs: ({ id, action }, queue) => accessToSchedule(queue, id, action),
       argument: params(
         param('id', longText, 'the id of the scheduler'),
         action('upsert', 'advance', 'remove'),
         fields(SCHEDULER_FIELDS),
+        RESTRICTED,
       ),
       result: orNull(SCHEDULED_JOB),
       description: `Changes a BullMQ job scheduler together with its next job. \`next\` is the time that the client has computed from a cron pattern. \`advance\` has an effect only if \`producer\` is the scheduler's latest job. Result: nil if nothing has changed. ${REFUSED} ${WAITS}`,
@@ -498,12 +512,16 @@ export const BULLMQ_SERVICE = {
       ...READ,
       needs: {
         ...READS_QUEUE.needs,
-        fromArgument: ({ job, parts }, queue) =>
+        fromArgument: ({ parts }, queue) =>
           parts.length > 0 && parts.every((part) => part === 'body' || part === 'saved')
-            ? jobAccess(queue, 'read', job, 'in flight')
+            ? jobAccess(queue, 'read')
             : undefined,
       },
-      argument: params(JOB, param('parts', list(oneOf('body', 'result', 'saved', 'log'), 4), 'the parts to return')),
+      argument: params(
+        JOB,
+        param('parts', list(oneOf('body', 'result', 'saved', 'log'), 4), 'the parts to return'),
+        RESTRICTED,
+      ),
       result: namedFields({
         state,
         name,
@@ -570,12 +588,13 @@ export const BULLMQ_SERVICE = {
     }),
     'bullmq.children': read(55, {
       ...READ,
-      needs: { ...READS_QUEUE.needs, fromArgument: ({ job }, queue) => jobAccess(queue, 'read', job, 'delivered') },
+      needs: { fromName: (queue) => jobAccess(queue, 'read') },
       argument: params(
         JOB,
         param('standings', list(oneOf(...CHILD_STANDINGS), CHILD_STANDINGS.length), 'the standings to list'),
         param('from', identifier('from', u53), 'the position at which to start'),
         PAGE_SIZE,
+        RESTRICTED,
       ),
       result: CHILDREN_RESULT,
       description: `Lists the children of a BullMQ job. Result: \`[the counts of ${CHILD_STANDINGS.join(', ')}, [[standing, queue, job id, result or failure]...], the next position or 0]\`.`,

@@ -9,7 +9,7 @@ import { clamped, identifier } from '../../primitives/bounds.js';
 import { limitedGauge } from '../../primitives/metric.js';
 import { param, params } from '../../primitives/params.js';
 import { limit, read, scaledLimit } from '../service.js';
-import { jobAccess } from './queue-access.js';
+import { jobAccess, RESTRICTED } from './queue-access.js';
 import { id, JOB_ID, storedValue } from './queue-fields.js';
 import { DEFAULT_QUEUE, MESSAGE_STATES, READS_QUEUE } from './queue-model.js';
 import { QUEUE_SERVICE } from './queues.js';
@@ -84,11 +84,12 @@ export const FLOW_SERVICE = {
     'queue.children': read(225, {
       since: 4,
       ...READS_QUEUE,
-      needs: { ...READS_QUEUE.needs, fromArgument: ({ id }, queue) => jobAccess(queue, 'read', id, 'delivered') },
+      needs: { fromName: (queue) => jobAccess(queue, 'read') },
       argument: params(
         JOB_ID,
         param('from', identifier('from', u32), 'the position of the first child, counted from 0'),
         param('most', clamped('most', u32, PAGE_ROWS_MAX), 'the page size'),
+        RESTRICTED,
       ),
       result: orNull(CHILD_PAGE),
       description:

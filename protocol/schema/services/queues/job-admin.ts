@@ -10,7 +10,7 @@ import { type Decoded, param, params } from '../../primitives/params.js';
 import { writeAccess } from '../../primitives/permissions.js';
 import { formatExactMs, formatMsFlag } from '../command-format.js';
 import { command, limit, read, scaledLimit } from '../service.js';
-import { CONSUMES_JOBS, jobAccess, onQueue } from './queue-access.js';
+import { CONSUMES_JOBS, jobAccess, onQueue, RESTRICTED } from './queue-access.js';
 import { delay_ms, id, JOB_ID, jobKey, name, priority } from './queue-fields.js';
 import { MESSAGE_STATES, QUEUE_NAMING, queueOrDefault, queuePrefix, READS_QUEUE, WRITES_QUEUE } from './queue-model.js';
 import { FINISHED_JOBS_MAX } from './queue-settings.js';
@@ -134,8 +134,7 @@ export const JOB_ADMIN_SERVICE = {
       ...READS_QUEUE,
       needs: {
         ...READS_QUEUE.needs,
-        fromArgument: ({ id, key, unique }, queue) =>
-          id !== undefined && (key ?? unique) === undefined ? jobAccess(queue, 'read', id, 'in flight') : undefined,
+        fromArgument: ({ id }, queue) => (id === undefined ? undefined : jobAccess(queue, 'read')),
       },
       argument: namedParams(
         JOB_ID,
@@ -143,6 +142,7 @@ export const JOB_ADMIN_SERVICE = {
         param('unique', name, 'a unique key, which selects the newest unfinished job that has it'),
         param('group', name, 'the message group of `unique`'),
         param('with_body', flag, 'also return the body, whatever its size'),
+        RESTRICTED,
       ),
       result: namedFields({ id, body: opaqueBytes('body', LIMITS.body_bytes_max) }),
       description:

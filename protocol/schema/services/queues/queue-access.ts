@@ -1,10 +1,7 @@
 /** The permissions that queue operations declare. */
-import {
-  type AccessRequirement,
-  MONITOR_ACCESS,
-  type NameLevel,
-  type ReceivedJob,
-} from '../../primitives/permissions.js';
+import { flag } from '../../../encoding/fields.js';
+import { param } from '../../primitives/params.js';
+import { type AccessRequirement, MONITOR_ACCESS, type NameLevel } from '../../primitives/permissions.js';
 import { accessByName } from '../service.js';
 import { QUEUE_NAMING, queueOrDefault } from './queue-model.js';
 
@@ -22,13 +19,19 @@ export function queueAccess(
   };
 }
 
-/** Returns access to one job, which `consume` allows only for a job that a worker has received. */
-export const jobAccess = (
-  queue: string,
-  level: 'read' | 'write',
-  id: ReceivedJob['id'],
-  mustBe: ReceivedJob['mustBe'],
-): AccessRequirement => ({ ...queueAccess(queue, level, 'consume'), job: { id, mustBe } });
+/** Returns access to one job, which `consume` allows only if a worker has received that job. */
+export const jobAccess = (queue: string, level: 'read' | 'write'): AccessRequirement => ({
+  ...queueAccess(queue, 'consume', level),
+  restrictedBelow: level,
+});
+
+/** The parameter of each operation that needs `jobAccess`. Job IDs can be guessed, so the shard checks the job. */
+export const RESTRICTED = param(
+  'restricted',
+  flag,
+  'fail with `FORBIDDEN` unless a worker has received the job; the node sets it for a user with only `consume`',
+  { default: false, since: 11 },
+);
 
 /** Declares that an operation needs `level` on the queue of its envelope, or any of `others`. */
 export const onQueue = (level: NameLevel, ...others: readonly (NameLevel | 'monitor')[]) =>
@@ -42,6 +45,6 @@ export function handoverAccess(acked: readonly string[], added: readonly string[
   const [sources, targets] = [new Set(acked), new Set(added)];
   return [...sources.union(targets)].flatMap((queue) => [
     ...(sources.has(queue) ? [queueAccess(queue, 'consume')] : []),
-    ...(targets.has(queue) ? [queueAccess(queue, 'produce')] : []),
+    ...(targets.has(queue) ? [{ ...queueAccess(queue, 'produce'), ...(sources.has(queue) && { since: 11 }) }] : []),
   ]);
 }
