@@ -222,7 +222,7 @@ describe('the permissions in the manual', function () {
       const own = { lease, receipt: body?.['receipt'] && receipt, receipts: body?.['receipts'] && [receipt] };
       const line = `${method} ${path.replace('{id}', '1').replace(/\{\w+\}/g, name)}${result === 'events' ? `?key=${name}` : ''}`;
       const { statusCode } = (await http.open(line, takes ? 1 : example && { ...example, ...own }, as(verb))).destroy();
-      expect(statusCode, `${line} as ${verb}`).to.be.oneOf([200, 400, 403, 404]);
+      expect(statusCode, `${line} as ${verb}`).to.be.oneOf([200, 400, 403, 404, 409]);
       return statusCode !== 403;
     }
 

@@ -66,7 +66,7 @@ describe('user authentication and permissions', () => {
     await client.files.put('img/a.png', Buffer.from('picture'));
     expect(await client.cache().get('conf:size')).to.equal(undefined);
     const error = await expectRejection(client.queue('mail').produce('spam'), 'FORBIDDEN');
-    expect(error.message).to.contain('user resizer lacks the permission `write queue=mail`');
+    expect(error.message).to.contain('user resizer lacks the permission `produce queue=mail`');
     for (const durability of ['quorum', 'memory'] as const)
       await expectRejection(client.cache().set('conf:size', 5, { durability }), 'FORBIDDEN');
     await expectRejection(client.lock('deploy').acquire(), 'FORBIDDEN');
