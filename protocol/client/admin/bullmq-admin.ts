@@ -240,13 +240,15 @@ export class BullMQAdmin {
 
   /** Adds a note if the user cannot read the keys, instead of failing the whole command. */
   async #keysFrom(start: string, options: CallOptions, after = ''): Promise<string[]> {
-    if (!(await unlessCode(this.#cluster.read('line.find', [], { ...options, queue: start }), 'FORBIDDEN'))) {
+    const list = async () => {
+      // A listing omits forbidden keys if it can return others, so only a read shows the missing permission.
+      await this.#cluster.read('line.find', [], { ...options, queue: start });
+      return await Array.fromAsync(this.#cluster.cache().keys(start, { ...options, after }));
+    };
+    const keys = await unlessCode(list(), 'FORBIDDEN');
+    if (keys === undefined)
       this.#onNote(`BullMQ's job schedulers were skipped: they need permission on the keys ${this.#name}:*`);
-      return [];
-    }
-    const keys: string[] = [];
-    for await (const key of this.#cluster.cache().keys(start, { ...options, after })) keys.push(key);
-    return keys;
+    return keys ?? [];
   }
 
   async #require(id: number, options: CallOptions): Promise<JobInfo> {
