@@ -17,7 +17,8 @@ export function findMissingPermission(
   return requirements.find((requirement) => !isMet(requirement));
 }
 
-function alternativesOf(requirement: AccessRequirement): readonly AccessRequirement[] {
+/** Returns the other access that meets a requirement. */
+export function alternativesOf(requirement: AccessRequirement): readonly AccessRequirement[] {
   if (!('name' in requirement) || requirement.name === null) return [];
   const { level, kind, name, or, isPrefix, isPattern } = requirement;
   return or ?? (kind === 'key' && !isPrefix && !isPattern ? queueAccessToKey(name, level) : []);

@@ -2,7 +2,7 @@
 import { ConcordError } from '../../protocol/errors.js';
 import { formatRequirement } from '../../protocol/schema/primitives/permissions.js';
 import { hashSecret, parseSecret } from '../../protocol/secrets/secret.js';
-import { findMissingPermission } from '../engine/permissions.js';
+import { alternativesOf, findMissingPermission } from '../engine/permissions.js';
 import type { Login, RequestDescription } from '../network/client.js';
 import type { Groups } from '../replication/groups/groups.js';
 import type { SessionService } from '../services/sessions/sessions.js';
@@ -85,13 +85,18 @@ export function checkPermissions(
   const ownsSession = (session: number) => !sessions.isOpen(session) || sessions.userOf(session) === user;
   const missing = findMissingPermission(rights, needs, ownsSession);
   if (missing === undefined) return null;
-  const details = { user, operation: description, needs: formatRequirement(missing) };
+  // The user needs a key of a BullMQ queue only because they lack the permission for that queue.
+  const [narrowest = missing, ...others] = [
+    ...('kind' in missing && missing.kind === 'key' ? [] : [missing]),
+    ...alternativesOf(missing),
+  ];
+  const details = { user, operation: description, needs: formatRequirement(narrowest) };
   const kind = ['read all', 'monitor'].includes(details.needs) ? listedKindOf(description) : undefined;
-  const forCounts =
-    'or' in missing && missing.or?.some((other) => formatRequirement(other) === 'monitor')
-      ? '; `monitor` also suffices'
-      : '';
-  const alternative = kind === undefined ? forCounts : `; \`read ${kind}=PATTERN\` suffices to list the matching names`;
+  const alternatives = others.map((other) => `\`${formatRequirement(other)}\``).join(' or ');
+  const alternative =
+    kind === undefined
+      ? alternatives && `; ${alternatives} also suffices`
+      : `; \`read ${kind}=PATTERN\` suffices to list the matching names`;
   const message = `${description}: user ${user} lacks the permission \`${details.needs}\`${alternative}`;
   return new ConcordError('FORBIDDEN', message, { details });
 }

@@ -52,7 +52,7 @@ function withRestriction<R extends Pick<Envelope, 'operation' | 'body'>>(request
 
 /**
  * BullMQ's commands give their queue BullMQ's retry settings. A native queue can have a name of the same form, so only
- * `write` may do that to a queue that has native jobs or its own retry settings.
+ * `write` may do that to a queue that has native jobs, native workers or its own retry settings.
  */
 export function checkAdoption(
   groups: Groups,
@@ -68,11 +68,12 @@ export function checkAdoption(
     if (parseBullMQQueue(name)?.hasDefaultPrefix || !isForbiddenBy(rights, writeAccess('queue', name))) continue;
     const replica = groups.replica(decodeEnvelope(message.envelope).group);
     if (replica?.suspended) return new ConcordError('RETRY', 'this node has not loaded the queue yet: retry shortly');
-    const lifecycle = replica?.machine.service(ShardQueueService)?.lifecycle;
-    if (replica === undefined || lifecycle === undefined || isDeclaredQueue(replica.machine, name)) continue;
+    const queues = replica?.machine.service(ShardQueueService);
+    if (replica === undefined || queues === undefined || isDeclaredQueue(replica.machine, name)) continue;
+    const { lifecycle, consumers } = queues;
     const { max_deliver, quarantine } = lifecycle.settings.get(name);
     const hasOwnSettings = max_deliver !== QUEUE_DEFAULTS.max_deliver || quarantine !== QUEUE_DEFAULTS.quarantine;
-    if (!hasOwnSettings && !lifecycle.messages.find(name)?.size) continue;
+    if (!hasOwnSettings && !lifecycle.messages.find(name)?.size && consumers.waiterCountOf(name) === 0) continue;
     const details = { user, operation, needs: `write queue=${name}` };
     const text = `${operation}: ${name} is a native queue, and user ${user} lacks the permission \`${details.needs}\` to make it a BullMQ queue`;
     return new ConcordError('FORBIDDEN', text, { details });

@@ -30,6 +30,7 @@ const ABSENT_VALUES: Readonly<Record<string, unknown>> = {
   starting: false,
   awaited_clients: 0,
   refused: [],
+  stored: { queue_bytes: 0, key_bytes: 0, file_bytes: 0, largest_queues: [] },
   pressure: { stopped: [], dropped: 0 },
 } satisfies NodeStateDelta;
 

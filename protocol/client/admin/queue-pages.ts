@@ -35,12 +35,15 @@ export async function readQueuePage(
   });
 }
 
-/** Adds the stored `bytes` to queues of the shard `group`, or null if the cluster cannot report them yet. */
+/**
+ * Adds the stored `bytes` to queues of the shard `group`, or null if the cluster cannot report them yet. `queue.bytes`
+ * takes no fencing token, which the listing has already checked.
+ */
 export async function withStoredBytes<Q extends { readonly name: string }>(
   cluster: Pick<Cluster, 'read'>,
   group: string,
   queues: readonly Q[],
-  options: CallOptions,
+  { fence: _, ...options }: CallOptions,
 ): Promise<(Q & { readonly bytes: number | null })[]> {
   const bytesByQueue = await fetchStoredBytes(
     queues,

@@ -149,6 +149,8 @@ export function parsePermissions(tokens: readonly string[]): readonly Permission
     if (isPermissionVerb(token)) {
       const { kinds }: VerbDeclaration = PERMISSION_VERBS[token];
       const next = tokens[i + 1];
+      if (kinds.length === 0 && level === null && next?.includes('='))
+        return `the permission \`${token}\` applies to the whole cluster, and takes no target`;
       if (kinds.length === 0) permissions.push({ level: token, kind: '', names: '' });
       else if (next !== undefined && !isPermissionVerb(next)) level = token;
       else {

@@ -279,6 +279,17 @@ describe('the verbs produce and consume', function () {
         expect((await operator.queue(name).getJob('taken'))?.returnvalue).to.equal('secret');
       });
 
+    it('name the verb that a worker lacks, and leave the events off for a listener without read', async () => {
+      const app = await application('produce queue={bull}quiet');
+      await app.events('quiet').waitUntilReady().catch(onWarning);
+      await app.worker('other', null).waitUntilReady().catch(onWarning);
+      await until('both have failed', () =>
+        ['read queue={bull}quiet', 'consume queue={bull}other'].every((needs) => problems.join().includes(needs)),
+      );
+      expect(problems.join()).to.not.include('key=');
+      expect(await certified.operator.queue('{bull}quiet').settings()).to.include({ lifecycle_events: false });
+    });
+
     it("keep a producer from taking the id of a scheduler's run", async () => {
       const queue = (await application('produce queue={bull}daily')).queue('daily');
       await expectForbidden({ add: () => queue.add('a', {}, { jobId: 'repeat:daily:2000000000000' }) });
@@ -288,13 +299,16 @@ describe('the verbs produce and consume', function () {
       const { operator } = certified;
       await operator.queue('{shop}limited').settings({ max_deliver: 3 });
       await operator.queue('{shop}busy').produce(1);
+      const worker = operator.queue('{shop}idle').work(() => {}, WORK);
+      opened.defer(() => worker.close());
+      await until('the worker waits', async () => (await operator.queue('{shop}idle').counts()).workers > 0);
       const factory = createBullMQBackend(await connectWith('produce queue={shop}*'));
       const add = async (name: string) => {
         const queue = opened.adopt(new Queue(name, { connection, prefix: 'shop' }, factory), (queue) => queue.close());
         await queue.add('a', {});
         await queue.add('b', {});
       };
-      await expectForbidden({ limited: () => add('limited'), busy: () => add('busy') });
+      await expectForbidden({ limited: () => add('limited'), busy: () => add('busy'), idle: () => add('idle') });
       await add('new');
       expect(await operator.queue('{shop}limited').settings()).to.include({ max_deliver: 3 });
     });

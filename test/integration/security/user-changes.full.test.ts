@@ -66,6 +66,10 @@ describe('changing a user', () => {
     expect((await concord('user billing secret --yes')).result.secret).to.be.a('string');
   });
 
+  it('names the last operator before removing them', async () => {
+    expect(await expectQuestion('user admin remove')).to.include('the last user with `operate`');
+  });
+
   it('replaces a lost secret with --replace-newer, and keeps the one in use', async () => {
     const { older } = await startRotation('mail');
     expect(await expectQuestion('user mail secret')).to.include('--replace-newer');

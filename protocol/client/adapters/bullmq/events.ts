@@ -6,7 +6,7 @@ import { EVENT_RETENTION_MS } from '../../../schema/services/queues/bullmq-forma
 import { isChildFailure } from '../../../wire/released-texts.js';
 import { RESULT_GONE } from '../../queues/chunked/results.js';
 import type { Cluster, JobEvent, LifecycleEvent } from '../../types.js';
-import { hasCode } from './failures.js';
+import { hasCode, ignoring } from './failures.js';
 import { FinishWaits } from './finish-waits.js';
 import { toReturnValue } from './job-format.js';
 import { getJobData } from './jobs.js';
@@ -31,10 +31,12 @@ export async function enableEvents(queue: NativeQueue): Promise<boolean> {
   const { handle, options } = queue;
   const { keep_ms, lifecycle_events, reposition } = await handle.settings({}, options);
   const wasEnabled = keep_ms > 0 && lifecycle_events;
-  if (!wasEnabled || !reposition)
-    await queue.administer('record_events', {}, () =>
-      handle.settings({ keep_ms: keep_ms || EVENT_RETENTION_MS, lifecycle_events: true, reposition: true }, options),
-    );
+  if (wasEnabled && reposition) return true;
+  // Events slow the queue, so a user who cannot read them must fail first.
+  await queue.read('queue.follow', []).catch(ignoring('INVALID'));
+  await queue.administer('record_events', {}, () =>
+    handle.settings({ keep_ms: keep_ms || EVENT_RETENTION_MS, lifecycle_events: true, reposition: true }, options),
+  );
   return wasEnabled;
 }
 

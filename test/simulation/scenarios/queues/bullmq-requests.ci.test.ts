@@ -116,19 +116,19 @@ const OTHER_CALLS_BY_COUNT: Readonly<Record<number, Calls>> = {
     getProcessedChildrenValues: ['a'],
     getIgnoredChildrenFailures: ['a'],
     getMetrics: ['failed'],
+    getQueueMetaField: ['max'],
+    hasQueueMetaField: ['max'],
     paginate: async (app) => [app.queue.toKey('a:processed'), { start: 0, end: -1 }],
   },
   2: {
     setQueueMeta: [{ concurrency: 1 }],
     removeQueueMetaFields: [['concurrency']],
     getQueueMeta: [],
-    getQueueMetaField: ['max'],
     getQueueMetaFields: [['max']],
-    hasQueueMetaField: ['max'],
   },
   3: { drain: [true] },
-  4: { setName: ['listener'], readEvents: (app) => app.listen([]).then(() => ['0-0', 0]) },
-  5: { obliterate: [{ force: true, count: 1000 }] },
+  4: { readEvents: (app) => app.listen([]).then(() => ['0-0', 0]) },
+  5: { setName: ['listener'], obliterate: [{ force: true, count: 1000 }] },
 };
 
 /** Records each call of the client and of its queue and cache handles. */

@@ -77,6 +77,10 @@ export async function describeForgetLoss(
 
 export async function describeRemovalLoss(user: string, call: CommandCall): Promise<string | null> {
   const clients = await describeClients(user, [NEWER, OLDER], call);
+  const { rows } = await listUsers(await call.cluster(), '', call.callOptions(call.node));
+  const operators = rows.filter(([, rights]) => rights.some(([level]) => level === 'operate')).map(([name]) => name);
+  if (operators.join() === user)
+    return `${user} is the last user with \`operate\`, so only a node's certificate could then manage users`;
   return clients && `it locks out the clients of ${user}: ${clients}`;
 }
 

@@ -32,6 +32,7 @@ import { defineCommand } from '../define-command.js';
 import { describeForgetLoss, describeGrantLoss, describeRemovalLoss, describeSecretLoss } from './user-losses.js';
 
 const SECRETS_MAX = USER_SERVICE.limits.secrets_max.value;
+const PERMISSIONS_MAX = USER_SERVICE.limits.rights_max.value;
 
 const GRANTS = Object.fromEntries(
   Object.entries(PERMISSION_VERBS).map(([verb, { help, kinds }]) => {
@@ -237,6 +238,11 @@ async function changeUser(
   }
   const permissions = action === 'forget' ? null : parsePermissions([action, ...resources]);
   if (typeof permissions === 'string') throw new ConcordError('USAGE', permissions);
+  if (permissions !== null && permissions.length > PERMISSIONS_MAX)
+    throw new ConcordError(
+      'USAGE',
+      `a user can have up to ${PERMISSIONS_MAX} permissions, got ${permissions.length}: cover several names with *`,
+    );
   if (permissions !== null) await requireConfirmation(() => describeGrantLoss(name, permissions, call));
   const rights = permissions && packPermissions(permissions);
   const secrets = action === 'forget' ? SECRETS_MAX - 1 : SECRETS_MAX;

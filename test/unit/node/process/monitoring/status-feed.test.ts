@@ -122,12 +122,14 @@ describe('status feed', () => {
   });
 
   it('reports once that a start, a refusal of data or a lack of space has ended', () => {
-    change({ starting: true, refused: ['files'], pressure: { stopped: ['s0'], dropped: 7 } });
+    const stored = { queue_bytes: 1, key_bytes: 2, file_bytes: 3, largest_queues: [{ name: 'mail', bytes: 1 }] };
+    change({ starting: true, refused: ['files'], stored, pressure: { stopped: ['s0'], dropped: 7 } });
     state = INITIAL_NODE_STATE;
     change({});
     expect(subscriber.last?.state).to.deep.equal({
       starting: false,
       refused: [],
+      stored: { queue_bytes: 0, key_bytes: 0, file_bytes: 0, largest_queues: [] },
       pressure: { stopped: [], dropped: 0 },
     });
     change({ sessions: 2 });

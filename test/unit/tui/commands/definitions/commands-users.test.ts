@@ -48,7 +48,7 @@ describe('the permissions in a `user` command', () => {
     'produce all': 'invalid target all of the permission `produce`: expected queue=name',
     'consume key=a': 'invalid target key=a of the permission `consume`: expected queue=name',
     'read all produce': 'the permission `produce` needs a target, such as `produce queue=jobs*`',
-    'monitor queue=a': 'a permission must start with read, write, produce or consume, such as `write queue=a`',
+    'monitor queue=a': 'the permission `monitor` applies to the whole cluster, and takes no target',
   }))
     it(`explain the mistake in \`${text}\``, () => expect(parsePermissions(text.split(' '))).to.equal(message));
 });

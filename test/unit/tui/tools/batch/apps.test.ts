@@ -72,6 +72,18 @@ describe('the environment of an app', () => {
     expect(environmentOf({ connect: ['a:1'] }, null)).to.deep.equal({ ...expected, CONCORD_SECRET: 'secret' });
     expect(environmentOf({ connect: ['a:1'], login: { by: 'secret', file: 'f' } }, null)).to.deep.equal(expected);
   });
+
+  it("has the runner's secret file by its absolute path, unless the app has a secret of its own", () => {
+    const withEnv = (env: Record<string, string>) =>
+      createAppEnvironment(
+        { ...app, env },
+        { CONCORD_SECRET_FILE: 'file' },
+        { ...DEFAULT_OPTIONS, connect: ['a:1'] },
+        null,
+      );
+    expect(withEnv({})).to.include({ CONCORD_SECRET_FILE: `${process.cwd()}/file` });
+    expect(withEnv({ CONCORD_SECRET: 'own' })).to.not.have.property('CONCORD_SECRET_FILE');
+  });
 });
 
 describe('a step that names apps', () => {
