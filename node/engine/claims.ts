@@ -88,7 +88,9 @@ export class RevocationCheck {
   }
 }
 
-/** Before `RULES_V11`, a queue needs `write` once, in place of `consume` and `produce`, and nothing suffices instead. */
+/**
+ * Before `RULES_V11`, a queue needs `write` once, in place of `consume` and `produce`, and nothing suffices instead.
+ */
 export function underRules(
   requirements: readonly AccessRequirement[],
   rulesVersion: number,

@@ -1,4 +1,7 @@
-/** The limits of `produce` and `consume` that depend on the state of a queue, and so are not in a request's requirements. */
+/**
+ * The limits of `produce` and `consume` that depend on the state of a queue, and so are not in a request's
+ * requirements.
+ */
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { findOperation } from '../../protocol/schema/operations.js';

@@ -1,4 +1,6 @@
-/** Reduces a node's status to what the permission `monitor` allows: no stored data, and no names but those of queues. */
+/**
+ * Reduces a node's status to what the permission `monitor` allows: no stored data, and no names but those of queues.
+ */
 import type { GroupState, NodeState } from '../../../protocol/schema/node-state.js';
 
 /** Replaces the message of an exception, which can quote the data that caused it. */

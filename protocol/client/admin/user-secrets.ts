@@ -5,8 +5,8 @@ import type { UserAuthorities } from '../../tls/authorities.js';
 import type { CallOptions, CallResponse, Cluster } from '../types.js';
 
 /**
- * Adds a secret to a user, which evicts the older of two. If `replaces` is true, it evicts a secret for the same CA, not
- * one for another CA. With `newer`, it evicts the newer secret.
+ * Adds a secret to a user, which evicts the older of two. If `replaces` is true, it evicts a secret for the same CA,
+ * not one for another CA. With `newer`, it evicts the newer secret.
  */
 export async function addSecret(
   cluster: Cluster,

@@ -1,7 +1,7 @@
 /**
- * Scoped listings. A listing needs `read all`, or `monitor` for queues. For any other user, the node substitutes its scoped
- * variant, which carries the user's permission patterns. The patterns are part of the argument so that every replica
- * computes the same response to a fenced listing, whatever it knows about users.
+ * Scoped listings. A listing needs `read all`, or `monitor` for queues. For any other user, the node substitutes its
+ * scoped variant, which carries the user's permission patterns. The patterns are part of the argument so that every
+ * replica computes the same response to a fenced listing, whatever it knows about users.
  */
 import { list, text } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';

@@ -1,4 +1,6 @@
-/** Limits a `restricted` request, which comes from a user with only `consume`, to the jobs that workers have received. */
+/**
+ * Limits a `restricted` request, which comes from a user with only `consume`, to the jobs that workers have received.
+ */
 import { type Rejection, rejection } from '../../../engine/service.js';
 import { STATES } from '../../messages/state-bits.js';
 import type { QueueStores } from '../lifecycle/queue-stores.js';

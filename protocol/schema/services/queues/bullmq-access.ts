@@ -14,7 +14,9 @@ interface Addition {
   readonly record?: unknown;
 }
 
-/** Returns the access for a command that gives its queue BullMQ's settings, which only `write` may do to a native one. */
+/**
+ * Returns the access for a command that gives its queue BullMQ's settings, which only `write` may do to a native one.
+ */
 export const adoptingAccess = (...[queue, ...levels]: Parameters<typeof queueAccess>) =>
   parseBullMQQueue(queue) === undefined ? queueAccess(queue, 'write') : queueAccess(queue, ...levels);
 
