@@ -26,6 +26,8 @@ type IsMoved = (name: string) => boolean;
  */
 const NAMED_TABLES = [
   'cache.loads.failures',
+  'queues.flows.postponed',
+  'queues.flows.redrives',
   'queues.groups.throttles',
   'queues.groups.throttles.timers',
   'queues.kept',
