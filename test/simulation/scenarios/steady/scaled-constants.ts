@@ -7,6 +7,7 @@ import type { LoadHookSync } from 'node:module';
 const CONSTANTS_BY_FILE: Readonly<Record<string, Readonly<Record<string, number>>>> = {
   'node/cache/write-deduplicator.js': { IDLE_TIMEOUT_MS: 5000, idle_writers_max: 2 },
   'node/files/appender.js': { CACHED_FILE_HASHES_MAX: 2 },
+  'node/files/chunk-guard.js': { DELETED_VERSION_MS_MAX: 5000 },
   'node/files/chunk-holders.js': { TRACKED_CHUNKS_MAX: 8 },
   'node/files/grace-periods.js': { BUCKET_BITS: 4096 },
   'node/files/incremental-hashes.js': { CACHED_STATES_MAX: 2 },
