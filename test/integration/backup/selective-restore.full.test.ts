@@ -113,7 +113,7 @@ describe('concord restore', function () {
     killed.kill('SIGKILL');
     await once(killed, 'exit');
     expect([(await queue.why()).cause, await queue.dequeue()]).to.deep.equal(['restoring', undefined]);
-    expect((await run('concord queues')).out).to.match(/ restoring\n(.*\n)*many .* (true|yes)\n/);
+    expect((await run('concord queues')).out).to.match(/ restoring +bytes\n(.*\n)*many .* (true|yes) .*\n/);
     expect((await run('concord produce many 1')).err).to.match(/WRONG_STATE.* delete the queue\.\n$/);
     await until('the child has deleted its copy', () => readdirSync(TMPDIR, { recursive: true }).length === 1);
     expect(await resultOf('concord restore many.backup --queue many')).to.include({ queues: 1, jobs: 30_001 });
