@@ -300,7 +300,7 @@ describe('the verbs produce and consume', function () {
       await operator.queue('{shop}limited').settings({ max_deliver: 3 });
       await operator.queue('{shop}busy').produce(1);
       const worker = operator.queue('{shop}idle').work(() => {}, WORK);
-      opened.defer(() => worker.close());
+      opened.defer(async () => void (await worker.close()));
       await until('the worker waits', async () => (await operator.queue('{shop}idle').counts()).workers > 0);
       const factory = createBullMQBackend(await connectWith('produce queue={shop}*'));
       const add = async (name: string) => {
