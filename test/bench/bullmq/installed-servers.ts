@@ -1,7 +1,7 @@
 /** Detects the optional servers, Redis and PostgreSQL, and leaves out the systems whose server is missing. */
 
-import { REDIS_PROGRAM } from '../../support/processes/redis.js';
-import { detectServerVersion } from '../../support/processes/server-processes.js';
+import { readRedisVersion } from '../../support/processes/redis.js';
+import { checkMajoritySupport } from '../redis-majority.js';
 import { readPostgresVersion } from './postgres-servers.js';
 import type { SystemId } from './systems.js';
 
@@ -18,15 +18,15 @@ const OPTIONAL_SERVERS: readonly OptionalServer[] = [
   { name: 'PostgreSQL', systems: ['bullmq-postgres'], packageName: 'postgresql', readVersion: readPostgresVersion },
   {
     name: 'Redis',
-    systems: ['bullmq-redis', 'bullmq-redis-replicated', 'bullmq-redis-memory'],
+    systems: ['bullmq-redis', 'bullmq-redis-majority', 'bullmq-redis-replicated', 'bullmq-redis-memory'],
     packageName: 'redis',
-    readVersion: () => detectServerVersion({ versionCommand: [REDIS_PROGRAM, '--version'] }),
+    readVersion: readRedisVersion,
   },
 ];
 
 /**
  * Returns the selected systems that can run, and the names and versions of the optional servers that they use.
- * @throws Error if no selected system can run
+ * @throws Error if no selected system can run, or if Redis is too old for a selected system
  */
 export async function findRunnableSystems(selected: readonly SystemId[], onMissing: (text: string) => void) {
   let systems = selected;
@@ -36,6 +36,7 @@ export async function findRunnableSystems(selected: readonly SystemId[], onMissi
     if (dependents.length === 0) continue;
     const version = await server.readVersion();
     if (version !== null) {
+      if (dependents.includes('bullmq-redis-majority')) checkMajoritySupport(version);
       versions.push(`${server.name} ${version}`);
       continue;
     }

@@ -17,7 +17,8 @@ const RATIOS: readonly { readonly title: string; readonly of: SystemId; readonly
   { title: '3 nodes ÷ no persistence', of: 'concord', to: 'bullmq-redis-memory' },
   { title: 'On Concord ÷ on PostgreSQL', of: 'bullmq-concord', to: 'bullmq-postgres' },
   { title: 'On Concord ÷ synced', of: 'bullmq-concord', to: 'bullmq-redis' },
-  { title: 'On Concord ÷ 2 replicas', of: 'bullmq-concord', to: 'bullmq-redis-replicated' },
+  { title: 'On Concord ÷ majority', of: 'bullmq-concord', to: 'bullmq-redis-majority' },
+  { title: 'On Concord ÷ asynchronous', of: 'bullmq-concord', to: 'bullmq-redis-replicated' },
 ];
 
 export function formatThroughputTable(systems: readonly SystemId[], loads: readonly LoadResults<number>[]): string {

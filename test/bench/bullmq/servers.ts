@@ -8,6 +8,7 @@ import { ServerProcesses } from '../../support/processes/server-processes.js';
 import { bindConnection, createBullmqSystem } from './bullmq-system.js';
 import { createConcordSystem } from './concord-system.js';
 import type { JobSystem } from './job-system.js';
+import { createMajorityBackend } from './majority-backend.js';
 import { PostgresServers } from './postgres-servers.js';
 import { readConcordUsage, readProcessUsage } from './server-usage.js';
 import type { SystemId } from './systems.js';
@@ -35,14 +36,14 @@ export class BenchServers {
   }
 
   async #startSystem(id: SystemId, onError: (error: Error) => void): Promise<JobSystem> {
-    const startOnRedis = async (args: readonly string[], replicaCount = 0) => {
+    const startOnRedis = async (args: readonly string[], replicaCount = 0, createBackend = createRedisBackend) => {
       const { address, pid, replicaPids } = await startRedis(this.#redisProcesses, id, args, replicaCount);
       const fleetHost = {
-        createInstance: () => bindConnection(createRedisBackend, address),
+        createInstance: () => bindConnection(createBackend, address),
         readUsage: async () => readProcessUsage([pid, ...replicaPids]),
         onError,
       };
-      return { ...createBullmqSystem(createRedisBackend, address, onError), fleetHost };
+      return { ...createBullmqSystem(createBackend, address, onError), fleetHost };
     };
     switch (id) {
       case 'concord':
@@ -63,6 +64,8 @@ export class BenchServers {
         return createBullmqSystem(createPostgresBackend, await this.#postgres.start(onError), onError);
       case 'bullmq-redis':
         return await startOnRedis(SYNC_EVERY_WRITE);
+      case 'bullmq-redis-majority':
+        return await startOnRedis(SYNC_EVERY_WRITE, 2, createMajorityBackend);
       case 'bullmq-redis-replicated':
         return await startOnRedis(SYNC_EVERY_WRITE, 2);
       case 'bullmq-redis-memory':

@@ -7,7 +7,8 @@ export const SYSTEM_TITLES = {
   'bullmq-concord': 'BullMQ on Concord',
   'bullmq-postgres': 'BullMQ on PostgreSQL',
   'bullmq-redis': 'BullMQ on Redis, synced',
-  'bullmq-redis-replicated': 'BullMQ on Redis, synced, 2 replicas',
+  'bullmq-redis-majority': 'BullMQ on Redis, majority',
+  'bullmq-redis-replicated': 'BullMQ on Redis, asynchronous',
   'bullmq-redis-memory': 'BullMQ on Redis, no persistence',
 } as const;
 

@@ -7,6 +7,7 @@ import type { Durability } from '../../../protocol/client/index.js';
 import { CallPipeline } from '../../../tui/tools/bench/measurement/pipeline.js';
 import { projectRoot } from '../../mutations/project-files.js';
 import { parsePositiveInteger } from '../../support/command-line.js';
+import { readRedisVersion } from '../../support/processes/redis.js';
 import { planArrivals } from '../bullmq/arrival-loads.js';
 import {
   createComparisonCommand,
@@ -16,6 +17,7 @@ import {
   watchForInterruption,
 } from '../comparisons.js';
 import { describePeers } from '../coordination/servers.js';
+import { checkMajoritySupport } from '../redis-majority.js';
 import { LOAD_IDS, type LoadId, prepareLoad } from './loads.js';
 import { type CacheResult, measureRequests } from './measurement.js';
 import { formatTables, type LoadResults } from './report.js';
@@ -36,7 +38,7 @@ interface CacheOptions {
 
 function parseOptions(): CacheOptions {
   return createComparisonCommand('bench:cache', { default: 3, max: 30 })
-    .description('Compare the cache with Redis under the loads of a web application. Needs Redis 7 or later in PATH.')
+    .description('Compare the cache with Redis under the loads of a web application. Needs Redis 7.2 or later in PATH.')
     .option('--rate <count>', 'send this many requests per second', parsePositiveInteger, 300)
     .option('--warm-up <count>', 'send this many requests to each system before each load', parsePositiveInteger, 3000)
     .addOption(new Option('--only <load...>', 'run only these loads').choices(LOAD_IDS).default(LOAD_IDS, 'all'))
@@ -57,6 +59,7 @@ function parseOptions(): CacheOptions {
 async function compare(options: CacheOptions): Promise<number> {
   const { runs, seconds, baseline } = options;
   const versions = [...(await describePeers(['redis'])), `Node.js ${process.versions.node}`];
+  checkMajoritySupport((await readRedisVersion()) ?? '');
   const method = runs === 1 ? 'One run' : `Medians of ${runs} interleaved runs`;
   const conditions = `${method} of ${seconds} s on ${availableParallelism()} cores, with ${versions.join(', ')}.`;
   const ended = watchForInterruption();
@@ -64,7 +67,8 @@ async function compare(options: CacheOptions): Promise<number> {
   try {
     const systems = {
       Concord: await servers.startConcord(projectRoot()),
-      Redis: await servers.startRedis(),
+      'Redis, majority': await servers.startRedis('majority'),
+      'Redis, asynchronous': await servers.startRedis('asynchronous'),
       ...(baseline !== undefined && { Baseline: await servers.startConcord(baseline) }),
     };
     return reportOutcome(conditions, await Promise.race([ended.promise, measureLoads(systems, options)]));

@@ -9,6 +9,7 @@ import { SYNC_EVERY_WRITE, startRedis } from '../../support/processes/redis.js';
 import { ServerProcesses } from '../../support/processes/server-processes.js';
 import type { ServerUsage } from '../bullmq/job-system.js';
 import { readConcordUsage, readProcessUsage } from '../bullmq/server-usage.js';
+import { MajorityWait } from '../redis-majority.js';
 import type { CacheClient } from './loads.js';
 
 const INSTANCE_COUNT = 20;
@@ -53,13 +54,16 @@ export class CacheServers {
     return { clients, readUsage: () => readConcordUsage(observer) };
   }
 
-  async startRedis(): Promise<CacheSystem> {
+  async startRedis(replication: 'majority' | 'asynchronous'): Promise<CacheSystem> {
     const persistence = REDIS_PERSISTENCE[this.#durability];
-    const { address, pid, replicaPids } = await startRedis(this.#redisProcesses, 'redis', persistence, 2);
+    const { address, pid, replicaPids } = await startRedis(this.#redisProcesses, replication, persistence, 2);
     // Without retries, a lost connection rejects the calls in flight, which ends the benchmark.
-    const connect = () => new Redis({ ...address, retryStrategy: () => null }).on('error', () => {});
+    const connect = () => {
+      const redis = new Redis({ ...address, retryStrategy: () => null }).on('error', () => {});
+      return adaptRedis(redis, replication === 'majority' ? new MajorityWait(redis, this.#durability) : undefined);
+    };
     return {
-      clients: Array.from({ length: INSTANCE_COUNT }, () => adaptRedis(connect())),
+      clients: Array.from({ length: INSTANCE_COUNT }, connect),
       readUsage: async () => readProcessUsage([pid, ...replicaPids]),
     };
   }
@@ -83,12 +87,13 @@ function adaptConcord(cluster: Cluster, durability: Durability): CacheClient {
   };
 }
 
-function adaptRedis(redis: Redis): CacheClient {
+function adaptRedis(redis: Redis, wait: MajorityWait | undefined): CacheClient {
+  const confirm = (write: Promise<unknown>) => wait?.confirm(write) ?? write;
   return {
     get: (key) => redis.get(key),
     getNear: (key) => redis.get(key),
-    set: (key, value, expire_ms) => redis.set(key, value, 'PX', expire_ms),
-    expire: (key, expire_ms) => redis.pexpire(key, expire_ms),
-    increment: (key, expire_ms) => redis.multi().incr(key).pexpire(key, expire_ms, 'NX').pttl(key).exec(),
+    set: (key, value, expire_ms) => confirm(redis.set(key, value, 'PX', expire_ms)),
+    expire: (key, expire_ms) => confirm(redis.pexpire(key, expire_ms)),
+    increment: (key, expire_ms) => confirm(redis.multi().incr(key).pexpire(key, expire_ms, 'NX').pttl(key).exec()),
   };
 }

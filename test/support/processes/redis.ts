@@ -2,7 +2,7 @@
 import { Redis } from 'ioredis';
 import { parseAddress } from '../../../protocol/platform/address.js';
 import { pollUntil } from '../../../tui/platform/control-flow.js';
-import type { ServerProcesses } from './server-processes.js';
+import { detectServerVersion, type ServerProcesses } from './server-processes.js';
 
 export const REDIS_PROGRAM = 'redis-server';
 export const SYNC_EVERY_WRITE = ['--appendonly', 'yes', '--appendfsync', 'always'];
@@ -20,6 +20,11 @@ export interface RedisPrimary {
   readonly address: RedisAddress;
   readonly pid: number;
   readonly replicaPids: readonly number[];
+}
+
+/** Resolves with null if Redis is not installed. */
+export function readRedisVersion(): Promise<string | null> {
+  return detectServerVersion({ versionCommand: [REDIS_PROGRAM, '--version'] });
 }
 
 /** Resolves when all replicas receive the primary's writes. Every server gets `args`. */

@@ -66,11 +66,12 @@ describe('tables of the BullMQ comparison', () => {
       'bullmq-concord': [9000],
       'bullmq-postgres': [3000],
       'bullmq-redis': [10_000, 9000, 99_999],
+      'bullmq-redis-majority': [4000],
       'bullmq-redis-replicated': [6000],
       'bullmq-redis-memory': [1, 99_999, 50_000],
     };
     expect(formatThroughputTable(SYSTEM_IDS, [{ title: 'Add', runs }]).split('\n')[2]).to.equal(
-      '| Add | 12,000 | 20,000 | 9,000 | 3,000 | 10,000 | 6,000 | 50,000 | 1.2 | 2.0 | 0.2 | 3.0 | 0.9 | 1.5 |',
+      '| Add | 12,000 | 20,000 | 9,000 | 3,000 | 10,000 | 4,000 | 6,000 | 50,000 | 1.2 | 2.0 | 0.2 | 3.0 | 0.9 | 2.3 | 1.5 |',
     );
   });
 
