@@ -1,5 +1,9 @@
 /** Checks permissions by the names of the resources that a request uses, never by what the request claims. */
-import type { AccessRequirement, Permission } from '../../protocol/schema/primitives/permissions.js';
+import {
+  type AccessRequirement,
+  includesLevel,
+  type Permission,
+} from '../../protocol/schema/primitives/permissions.js';
 import { queueAccessToKey } from '../../protocol/schema/services/queues/bullmq-access.js';
 import { matchesGlob } from './glob.js';
 
@@ -24,14 +28,10 @@ export function alternativesOf(requirement: AccessRequirement): readonly AccessR
   return or ?? (kind === 'key' && !isPrefix && !isPattern ? queueAccessToKey(name, level) : []);
 }
 
-function isSatisfiedBy(
-  { level, kind, names }: Permission,
-  requirement: Exclude<AccessRequirement, { session: number }>,
-): boolean {
-  if (!('kind' in requirement))
-    return level === requirement.level || (requirement.level === 'monitor' && kind === 'all');
-  if (level !== requirement.level && level !== 'write') return false;
-  if (kind === 'all') return true;
+function isSatisfiedBy(permission: Permission, requirement: Exclude<AccessRequirement, { session: number }>): boolean {
+  if (!includesLevel(permission, requirement.level)) return false;
+  const { kind, names } = permission;
+  if (!('kind' in requirement) || kind === 'all') return true;
   if (requirement.kind === 'all' || kind !== requirement.kind) return false;
   if (requirement.name === null) return true;
   // A final `*` that matches the end of a prefix also matches anything that follows the prefix.

@@ -328,7 +328,7 @@ export class Client implements Cluster {
   }
 
   queues(options?: QueuesOptions, ...surplus: unknown[]): Promise<QueueSummary[]> {
-    return listQueues(this.#connection, withSurplus(options, surplus));
+    return listQueues(this, this.#connection, withSurplus(options, surplus));
   }
 
   flow(root: FlowJob, options?: CallOptions, ...surplus: unknown[]): Promise<FlowResult> {

@@ -1,7 +1,6 @@
 /** Reads one shard's queues a page at a time, for listings that must survive an unavailable shard. */
 import { RESTORING_PAUSE_MS } from '../../schema/services/queues/queue-core.js';
 import { fromPositional } from '../../schema/services/queues/queue-settings.js';
-import { fetchStoredBytes } from '../queues/stored-bytes.js';
 import type { CallOptions, Cluster } from '../types.js';
 
 export type ListedQueue = Awaited<ReturnType<typeof readQueuePage>>[number];
@@ -33,21 +32,4 @@ export async function readQueuePage(
       ...(isRestoring && { restoring: true }),
     };
   });
-}
-
-/**
- * Adds the stored `bytes` to queues of the shard `group`, or null if the cluster cannot report them yet. `queue.bytes`
- * takes no fencing token, which the listing has already checked.
- */
-export async function withStoredBytes<Q extends { readonly name: string }>(
-  cluster: Pick<Cluster, 'read'>,
-  group: string,
-  queues: readonly Q[],
-  { fence: _, ...options }: CallOptions,
-): Promise<(Q & { readonly bytes: number | null })[]> {
-  const bytesByQueue = await fetchStoredBytes(
-    queues,
-    async (names) => (await cluster.read('queue.bytes', [names], { ...options, group })).value,
-  );
-  return queues.map((queue) => ({ ...queue, bytes: bytesByQueue.get(queue.name) ?? null }));
 }

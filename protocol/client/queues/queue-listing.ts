@@ -10,12 +10,16 @@ import type { ClusterConnection } from '../session/connection.js';
 import type { CallOptions } from '../session/types.js';
 import type { QueuesOptions } from './job-types.js';
 import { QUEUE_OPTION_NAMES } from './options.js';
-import { fetchStoredBytes } from './stored-bytes.js';
+import { type StoredBytesReader, withStoredBytes } from './stored-bytes.js';
 import type { QueueSummary } from './types.js';
 
 const QUEUES_PER_PAGE = QUEUE_SERVICE.limits.messages_per_command_max.value;
 
-export async function listQueues(connection: ClusterConnection, rawOptions?: QueuesOptions): Promise<QueueSummary[]> {
+export async function listQueues(
+  cluster: StoredBytesReader,
+  connection: ClusterConnection,
+  rawOptions?: QueuesOptions,
+): Promise<QueueSummary[]> {
   const { match, ...options } = checkOptions(QUEUE_OPTION_NAMES.queues.check(rawOptions));
   const glob = match ?? '*';
   if (typeof glob !== 'string' || glob === '' || glob.length > LIMITS.name_length_max)
@@ -24,11 +28,12 @@ export async function listQueues(connection: ClusterConnection, rawOptions?: Que
     );
   connection.checkCall(options);
   const shards = allGroupNames(connection.links.shards).filter((group) => group !== COORDINATION_GROUP);
-  const lists = await Promise.all(shards.map((group) => listShardQueues(connection, group, glob, options)));
+  const lists = await Promise.all(shards.map((group) => listShardQueues(cluster, connection, group, glob, options)));
   return lists.flat().sort((a, b) => (a.name < b.name ? -1 : 1));
 }
 
 async function listShardQueues(
+  cluster: StoredBytesReader,
   connection: ClusterConnection,
   group: string,
   glob: string,
@@ -42,26 +47,10 @@ async function listShardQueues(
       [glob, queues.at(-1)?.name ?? '', QUEUES_PER_PAGE],
       options,
     );
-    const rows = page.map(LISTED_QUEUE.toFields);
-    // `queue.bytes` takes no fencing token, which the listing has already checked.
-    const { fence: _, ...unfenced } = options;
-    const bytesByQueue = await fetchStoredBytes(rows, (names) =>
-      connection.request({ group, name: '' }, 'queue.bytes', [names], unfenced),
-    );
-    for (const { name, ready, delayed, blocked, taken, dead, oldest_ms, workers, settings } of rows) {
+    const rows = await withStoredBytes(cluster, group, page.map(LISTED_QUEUE.toFields), options);
+    for (const { name, ready, delayed, blocked, taken, dead, oldest_ms, workers, settings, bytes } of rows) {
       const { paused = false } = fromPositional(settings);
-      queues.push({
-        name,
-        ready,
-        delayed: delayed - blocked,
-        blocked,
-        taken,
-        dead,
-        oldest_ms,
-        workers,
-        paused,
-        bytes: bytesByQueue.get(name) ?? null,
-      });
+      queues.push({ name, ready, delayed: delayed - blocked, blocked, taken, dead, oldest_ms, workers, paused, bytes });
     }
     if (page.length < QUEUES_PER_PAGE) return queues;
   }

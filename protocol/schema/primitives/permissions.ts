@@ -60,6 +60,13 @@ export interface Permission {
   readonly names: string;
 }
 
+/** True if a permission includes the level `wanted`. The caller must still compare the names. */
+export function includesLevel({ level, kind }: Permission, wanted: PermissionLevel): boolean {
+  if (level === wanted || level === 'operate') return true;
+  if (wanted === 'monitor') return kind === 'all';
+  return level === 'write' && (wanted === 'read' || wanted === 'produce' || wanted === 'consume');
+}
+
 /** One access that a request requires. A request is authorized only if all its requirements are met. */
 export type AccessRequirement =
   /** Access to one name, or to every name that matches `name` (`isPattern`) or starts with it (`isPrefix`). */
@@ -104,14 +111,6 @@ export type AccessRule<A> =
 
 export const readAccess = (kind: ResourceKind, name: string): AccessRequirement => ({ level: 'read', kind, name });
 export const writeAccess = (kind: ResourceKind, name: string): AccessRequirement => ({ level: 'write', kind, name });
-
-/** For a request that returns only counts and settings. */
-export const countAccess = (kind: ResourceKind, name: string): AccessRequirement => ({
-  level: 'read',
-  kind,
-  name,
-  or: MONITOR_ACCESS,
-});
 
 export const patternReadAccess = (kind: ResourceKind, pattern: string): AccessRequirement => ({
   level: 'read',

@@ -1,7 +1,8 @@
 /** The routes that list queues, retry dead letters, pause queues and change their settings. */
 import * as z from 'zod';
 import { administerQueue } from '../../../protocol/client/admin/bullmq-admin.js';
-import { readQueuePage, withStoredBytes } from '../../../protocol/client/admin/queue-pages.js';
+import { readQueuePage } from '../../../protocol/client/admin/queue-pages.js';
+import { withStoredBytes } from '../../../protocol/client/queues/stored-bytes.js';
 import type { QueueSettings } from '../../../protocol/client/types.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';

@@ -6,7 +6,7 @@ import { LIMITS } from '../../../../protocol/limits.js';
 import type { BullMQJobState } from '../../../../protocol/schema/services/queues/bullmq.js';
 import { GENERATED_ID, LOCK_MARGIN_MS, REFUSALS } from '../../../../protocol/schema/services/queues/bullmq.js';
 import type { BullMQKeyKind, BullMQState, JobBody } from '../../../../protocol/schema/services/queues/bullmq-format.js';
-import { bullMQKeyOf } from '../../../../protocol/schema/services/queues/bullmq-format.js';
+import { bullMQKeyOf, SCHEDULER_JOB_ID } from '../../../../protocol/schema/services/queues/bullmq-format.js';
 import type { JobUpdate } from '../../../../protocol/schema/services/queues/job-updates.js';
 import { JOB_KEY_BYTES_MAX, PRIORITY } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
@@ -28,7 +28,6 @@ import type { RetainedJob } from '../retention/retained-jobs.js';
 export type JobReference = number | string;
 type StateChanges = NonNullable<JobUpdate['state']>;
 
-const SCHEDULER_JOB_ID = /^repeat:(.*):(\d+)$/s;
 /** Larger metadata is not the backend's. It is ignored, because one command can read it once for each of its jobs. */
 export const META_BYTES_MAX = 16 << 10;
 const COUNTER_NAMES = ['attemptsMade', 'starts', 'stalls', 'retriedAfter', 'priority'];

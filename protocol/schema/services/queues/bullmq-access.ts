@@ -1,6 +1,6 @@
 /** The permissions that BullMQ's calls need, and the cache keys that the permissions on a queue cover. */
 import type { AccessRequirement, NameLevel } from '../../primitives/permissions.js';
-import { bullMQKeyOf, parseBullMQKey, parseBullMQQueue } from './bullmq-format.js';
+import { bullMQKeyOf, parseBullMQKey, parseBullMQQueue, SCHEDULER_JOB_ID } from './bullmq-format.js';
 import { jobAccess, queueAccess } from './queue-access.js';
 import { queueOrDefault } from './queue-model.js';
 
@@ -20,15 +20,13 @@ interface Addition {
 export const adoptingAccess = (...[queue, ...levels]: Parameters<typeof queueAccess>) =>
   parseBullMQQueue(queue) === undefined ? queueAccess(queue, 'write') : queueAccess(queue, ...levels);
 
-/** A job with such an id would take the place of a scheduler's next run, and so end its schedule. */
-const SCHEDULED_ID = /^repeat:.*:\d+$/s;
-
 /**
  * A worker can add children to a job of its queue. An import needs `write`, because it sets states and results. So does
- * making an existing job a child, because the parent could then read its result and remove it.
+ * making an existing job a child, because the parent could then read its result and remove it, and so does
+ * the id of a scheduler's job, which would take the place of the next run and end the schedule.
  */
 export function accessToAdd(jobs: readonly Addition[], name: string): AccessRequirement[] {
-  const level = jobs.some(({ id, history, record }) => (history ?? record) !== undefined || SCHEDULED_ID.test(id))
+  const level = jobs.some(({ id, history, record }) => (history ?? record) !== undefined || SCHEDULER_JOB_ID.test(id))
     ? 'write'
     : 'produce';
   const canAttach = jobs.some(({ id, parent }) => id !== '' && parent !== undefined);

@@ -91,6 +91,9 @@ export function parseBullMQQueue(
   return tag === undefined ? undefined : { tag, hasDefaultPrefix: DEFAULT_TAG_PATTERN.test(tag) };
 }
 
+/** The id of a scheduler's job, with the scheduler's id and the time of the run. */
+export const SCHEDULER_JOB_ID = /^repeat:(.*):(\d+)$/s;
+
 /** Reverses `bullMQKeyOf`. An application's key can have the same form, so the caller must check the queue. */
 export function parseBullMQKey(key: string): BullMQKey | undefined {
   const [start, queue = '', kind] = KEY_PATTERN.exec(key) ?? [];

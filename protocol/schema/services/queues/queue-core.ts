@@ -3,7 +3,7 @@
 import { either, type FieldValue, flag, list, orNull, tuple, u32, u53 } from '../../../encoding/fields.js';
 import { clamped, identifier } from '../../primitives/bounds.js';
 import { type Decoded, param, params } from '../../primitives/params.js';
-import { countAccess, MONITOR_ACCESS } from '../../primitives/permissions.js';
+import { MONITOR_ACCESS } from '../../primitives/permissions.js';
 import { formatCounted, formatMsFlag, formatMsgpack } from '../command-format.js';
 import { scopedListing } from '../scoped.js';
 import { type AuditRule, command, read } from '../service.js';
@@ -31,7 +31,7 @@ import {
   reason,
   stackTrace,
 } from './queue-fields.js';
-import { PRIORITY, QUEUE_NAMING, queueOrDefault, queuePrefix, READS_QUEUE, WRITES_QUEUE } from './queue-model.js';
+import { PRIORITY, QUEUE_NAMING, queuePrefix, READS_QUEUE, WRITES_QUEUE } from './queue-model.js';
 import { NAMED_SETTINGS, SETTING_CHANGES, SETTING_ENTRIES } from './queue-settings.js';
 
 const SETTINGS_HELP_TEXT = SETTING_ENTRIES.map(([name, setting]) => {
@@ -189,7 +189,7 @@ export const CORE_OPERATIONS = {
     listsShard: true,
     since: 11,
     isUnlogged: true,
-    needs: ({ queues }) => queues.map((queue) => countAccess('queue', queueOrDefault(queue))),
+    needs: ({ queues }) => queues.map((queue) => queueAccess(queue, 'read', 'monitor')),
     argument: params(param('queues', list(name, batchLimit.value), 'queues of one shard')),
     result: list(u53, batchLimit.value),
     description: `Estimates how much queues store. Result: for each queue, ${STORED_BYTES_HELP}. A request with a fencing token fails with \`UNKNOWN_COMMAND\`.`,

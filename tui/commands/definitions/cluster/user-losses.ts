@@ -2,7 +2,11 @@
 import { listUsers } from '../../../../protocol/client/admin/listings.js';
 import { ConcordError } from '../../../../protocol/errors.js';
 import type { LoginReport } from '../../../../protocol/schema/logins.js';
-import { formatPermissions, type Permission } from '../../../../protocol/schema/primitives/permissions.js';
+import {
+  formatPermissions,
+  includesLevel,
+  type Permission,
+} from '../../../../protocol/schema/primitives/permissions.js';
 import { USER_ROW, unpackPermissions } from '../../../../protocol/schema/services/users.js';
 import { isPatternWithin } from '../../../../protocol/util/glob-sets.js';
 import type { CommandCall } from '../../../connection/command-call.js';
@@ -32,10 +36,9 @@ export function findLostPermissions(current: readonly Permission[], granted: rea
 }
 
 function isIncludedIn({ level, kind, names }: Permission, other: Permission): boolean {
-  if (other.level === 'operate') return true;
-  if (kind === '') return level === other.level || (level === 'monitor' && other.kind === 'all');
-  if (level !== other.level && other.level !== 'write') return false;
-  return other.kind === 'all' || (kind === other.kind && isPatternWithin(names, other.names));
+  if (!includesLevel(other, level)) return false;
+  if (kind === '' || other.level === 'operate' || other.kind === 'all') return true;
+  return kind === other.kind && isPatternWithin(names, other.names);
 }
 
 /** `replacedCa`: the CA of the new secret, if `user.secret` is to keep a secret for another CA. */

@@ -1,6 +1,7 @@
 /** Lists and changes queues for the `queues` and `queue` commands, returning their counts and settings as rows. */
 
-import { type ListedQueue, readQueuePage, withStoredBytes } from '../../../../protocol/client/admin/queue-pages.js';
+import { type ListedQueue, readQueuePage } from '../../../../protocol/client/admin/queue-pages.js';
+import { withStoredBytes } from '../../../../protocol/client/queues/stored-bytes.js';
 import type { CallOptions, Cluster, QueueSettings } from '../../../../protocol/client/types.js';
 import { ConcordError, isUnavailable } from '../../../../protocol/errors.js';
 import { COORDINATION_GROUP } from '../../../../protocol/schema/routing.js';
