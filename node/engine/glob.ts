@@ -4,8 +4,22 @@ const CACHED_PATTERNS_MAX = 256;
 const patternCache = new Map<string, readonly GlobSegment[]>();
 
 export function matchesGlob(name: string, pattern: string): boolean {
-  return matchesSegments(name, segmentsOf(pattern));
+  return hasMatchingEnds(name, pattern) && matchesSegments(name, segmentsOf(pattern));
 }
+
+/**
+ * Compares the characters before the first `*` and after the last one. This rejects most patterns without compiling
+ * them, which matters because the permissions of a few users can have more patterns than the cache holds.
+ */
+function hasMatchingEnds(name: string, pattern: string): boolean {
+  for (let i = 0; i < pattern.length && pattern.charCodeAt(i) !== ANY_TEXT; i++)
+    if (!matchesCharacter(name.charCodeAt(i), pattern.charCodeAt(i))) return false;
+  for (let i = 1; i <= pattern.length && pattern.charCodeAt(pattern.length - i) !== ANY_TEXT; i++)
+    if (!matchesCharacter(name.charCodeAt(name.length - i), pattern.charCodeAt(pattern.length - i))) return false;
+  return true;
+}
+
+const matchesCharacter = (actual: number, expected: number) => expected === actual || expected === ANY_CHARACTER;
 
 /** Returns a matcher that is faster than `matchesGlob` if one pattern is tested against many names. */
 export function compileGlob(pattern: string): (name: string) => boolean {
@@ -41,6 +55,7 @@ function segmentsOf(pattern: string): readonly GlobSegment[] {
 }
 
 const ANY_CHARACTER = '?'.charCodeAt(0);
+const ANY_TEXT = '*'.charCodeAt(0);
 
 /** A piece of a glob pattern that contains no `*`. */
 class GlobSegment {
@@ -58,10 +73,8 @@ class GlobSegment {
   /** The caller must ensure that the segment ends within `name` when it is placed at `start`. */
   matchesAt(name: string, start: number): boolean {
     if (this.#isLiteral) return name.startsWith(this.#text, start);
-    for (let i = 0; i < this.length; i++) {
-      const expected = this.#text.charCodeAt(i);
-      if (expected !== ANY_CHARACTER && expected !== name.charCodeAt(start + i)) return false;
-    }
+    for (let i = 0; i < this.length; i++)
+      if (!matchesCharacter(name.charCodeAt(start + i), this.#text.charCodeAt(i))) return false;
     return true;
   }
 

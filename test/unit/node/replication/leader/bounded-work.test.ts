@@ -70,6 +70,8 @@ describe('the cron planner', () => {
 });
 
 describe('glob matching', () => {
+  afterEach(() => mock.reset());
+
   const textOf = (...units: string[]) => fc.array(fc.constantFrom(...units)).map((parts) => parts.join(''));
 
   it('agrees with a regular expression, including for segments of more than 32 characters', async () => {
@@ -81,6 +83,13 @@ describe('glob matching', () => {
     });
     expect(matchesGlob(`b${longRun}b${longRun}${longRun}cb`, `*${longRun}?${longRun}${longRun}c*`)).to.equal(true);
     expect(matchesGlob(`b${longRun}b${longRun}${longRun}bc`, `*${longRun}?${longRun}${longRun}c*`)).to.equal(false);
+  });
+
+  it('compiles only the patterns whose start and end match, however many patterns users have', () => {
+    const patterns = Array.from({ length: 500 }, (_, i) => [`team${i}-*`, `*-mail${i}`]).flat();
+    const compilations = mock.method(String.prototype, 'split').mock;
+    const matching = patterns.filter((pattern) => matchesGlob('team7-mail9', pattern));
+    expect([compilations.callCount(), matching]).to.deep.equal([2, ['team7-*', '*-mail9']]);
   });
 });
 
