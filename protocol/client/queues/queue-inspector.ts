@@ -63,11 +63,16 @@ export class QueueInspector {
     const n = limit ?? UNLIMITED_LISTING_JOBS_MAX + 1;
     let bytes = 0;
     let skipped = accepts ? (selection.offset ?? 0) : 0;
-    const search = accepts && { brief: undefined, offset: undefined, most: JOBS_PER_SEARCH_PAGE };
+    const countMissing = () => n - rows.length + Math.max(0, skipped);
+    let matchedShare = 1;
     // A search takes as long as the queue is long, so the timeout applies to each of its requests.
     const remaining = accepts ? () => options : startOwnDeadline(this.#connection, options);
     for (let position = {}; ;) {
-      const fields = { ...selection, most: n - rows.length, ...search, ...position };
+      const missing = countMissing();
+      // The caller's next listing reads the jobs after the last match again, so a page should end near that match.
+      const searched = Math.min(Math.ceil(missing / matchedShare), JOBS_PER_SEARCH_PAGE);
+      const search = accepts && { brief: undefined, offset: undefined, most: searched };
+      const fields = { ...selection, most: missing, ...search, ...position };
       const argument = toPairs<ArgumentOf<'queue.jobs'>[number]>(fields);
       const {
         jobs = [],
@@ -87,6 +92,7 @@ export class QueueInspector {
         if (rows.length === n || bytes > UNLIMITED_LISTING_BYTES_MAX) throw createListingError(this.#target.name);
       }
       if (cursor === undefined || rows.length >= n || (isOnePage && rows.length > 0)) return rows;
+      matchedShare = (missing - countMissing()) / Math.max(1, jobs.length);
       position = { cursor, offset: offset || undefined };
     }
   }
