@@ -13,7 +13,7 @@ export interface StoredData {
   readonly key_bytes: number;
   /** The size of the contents of all file versions. */
   readonly file_bytes: number;
-  /** Up to three queues that store the most, largest first. */
+  /** Up to three queues that store the most, largest first. A backlog below 16 KiB can be overlooked. */
   readonly largest_queues: readonly QueueSize[];
 }
 

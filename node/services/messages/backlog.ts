@@ -133,7 +133,7 @@ export class Backlog {
   setState({ page, pageIndex, slot }: MessageLocation, record: StateRecord): void {
     const { readyCount, inLineCount } = page;
     page.setState(slot, record);
-    this.#context.onQueueChanged?.(this.#totals.queue);
+    for (const listener of this.#context.queueListeners) listener(this.#totals.queue);
     this.#context.work?.spend(1);
     if (page.inLineCount > inLineCount) this.#joinLine(pageIndex);
     else this.#inLineCount += page.inLineCount - inLineCount;
@@ -269,7 +269,7 @@ export class Backlog {
     if (this.#totals.messageCount === 0) this.#context.nonEmptyQueueCount--;
     this.#totals.bytes += bytes;
     this.#context.bytes += bytes;
-    this.#context.onQueueChanged?.(this.#totals.queue);
+    for (const listener of this.#context.queueListeners) listener(this.#totals.queue);
     if (wasEmpty !== (this.#totals.messageCount === 0)) this.#context.onEmptinessChanged?.(this.#totals.queue);
   }
 

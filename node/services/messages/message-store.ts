@@ -181,8 +181,8 @@ export class MessageStore implements RowStore {
   }
 
   /** `listener` is called after a message of a queue was added, loaded or removed, or has changed its state. */
-  set onQueueChanged(listener: (queue: string) => void) {
-    this.#context.onQueueChanged = listener;
+  observe(listener: (queue: string) => void): void {
+    this.#context.queueListeners.push(listener);
   }
 
   countWorkIn(work: WorkBudget): void {

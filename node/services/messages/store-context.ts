@@ -41,7 +41,7 @@ export class StoreContext<Page = unknown, Backlog = unknown> {
   nonDefaultStateCount = 0;
   nonEmptyQueueCount = 0;
   onEmptinessChanged: ((queue: string) => void) | undefined;
-  onQueueChanged: ((queue: string) => void) | undefined;
+  readonly queueListeners: ((queue: string) => void)[] = [];
   work: WorkBudget | undefined;
   residentBytes = 0;
   indexBytes = 0;

@@ -20,13 +20,13 @@ export class QueueUsage {
     this.#byVolume = new FullestQueues(MEASURES, (queue) =>
       levelsOf(capacity.contentsOf(queue), settings.capacityOf(queue)),
     );
-    messages.onQueueChanged = this.#byVolume.invalidate;
+    messages.observe(this.#byVolume.invalidate);
     chunks.usage.observe(this.#byVolume.invalidate);
     settings.observe(this.#byVolume.invalidate);
     this.#byDedupIds = new FullestQueues(['bytes'], (queue) => ({
       bytes: { held: dedupWindow.bytesOf(queue), limit: limits.dedup_bytes_max },
     }));
-    dedupWindow.onQueueChanged = this.#byDedupIds.invalidate;
+    dedupWindow.observe(this.#byDedupIds.invalidate);
   }
 
   measure(time: number): GroupResourceUsage {

@@ -1,6 +1,8 @@
 /** Estimates how much queues store, from the totals that their stores already keep. Only monitoring reads the sizes. */
 import type { QueueSize } from '../../../../protocol/schema/node-state.js';
+import { firstItems } from '../../../engine/entry-budget.js';
 import { MESSAGE_HEADER_BYTES } from '../../messages/row-formats.js';
+import { UsageRanking } from '../core/usage-ranking.js';
 import type { ChildRecords } from '../flows/child-records.js';
 import { COMPLETED_JOB_BYTES, type JobHistory } from '../history/job-history.js';
 import type { QueueStores } from '../lifecycle/queue-stores.js';
@@ -9,16 +11,24 @@ import type { QueueStores } from '../lifecycle/queue-stores.js';
 const MESSAGE_BYTES = MESSAGE_HEADER_BYTES + 4;
 /** `findLargest` measures this many queues with the largest backlogs, and as many with the largest histories. */
 const CANDIDATES_MAX = 8;
+/** Smaller backlogs fill no disk. Leaving them unranked spares their changes an update of the ranking. */
+const RANKED_BYTES_MIN = 16 << 10;
 
 export class StoredBytes {
   readonly #stores: QueueStores;
   readonly #history: JobHistory;
   readonly #children: ChildRecords;
+  readonly #byBacklog = new UsageRanking((queue) => {
+    const bytes = this.#backlogBytesOf(queue);
+    return bytes < RANKED_BYTES_MIN ? 0 : bytes;
+  });
 
   constructor(stores: QueueStores, history: JobHistory, children: ChildRecords) {
     this.#stores = stores;
     this.#history = history;
     this.#children = children;
+    for (const store of [stores.messages, stores.chunks.usage, stores.jobTables])
+      store.observe(this.#byBacklog.invalidate);
   }
 
   of(queue: string): number {
@@ -41,13 +51,12 @@ export class StoredBytes {
 
   /** Returns the largest queues and some others, in no order. Measuring every queue would read the state store. */
   findLargest(): QueueSize[] {
-    let backlogs: QueueSize[] = [];
-    for (const { name } of this.#stores.messages.nonEmptyQueues()) {
-      const bytes = this.#backlogBytesOf(name);
-      if (bytes > (backlogs[CANDIDATES_MAX - 1]?.bytes ?? 0))
-        backlogs = [...backlogs, { name, bytes }].sort(compareSizes).slice(0, CANDIDATES_MAX);
-    }
-    const names = new Set([...backlogs.map(({ name }) => name), ...this.#history.findLargestQueues(CANDIDATES_MAX)]);
+    const names = new Set([
+      ...firstItems(this.#byBacklog.queues(), CANDIDATES_MAX),
+      // These take the place of the ranked queues if all backlogs are small.
+      ...firstItems(this.#stores.messages.nonEmptyQueues(), CANDIDATES_MAX).map(({ name }) => name),
+      ...this.#history.findLargestQueues(CANDIDATES_MAX),
+    ]);
     return Array.from(names, (name) => ({ name, bytes: this.of(name) }));
   }
 

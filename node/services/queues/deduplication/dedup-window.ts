@@ -100,8 +100,8 @@ export class DedupWindow implements JobFeature {
     return bytes;
   }
 
-  set onQueueChanged(listener: (queue: string) => void) {
-    this.#ids.onQueueChanged = listener;
+  observe(listener: (queue: string) => void): void {
+    this.#ids.observe(listener);
   }
 
   /** Returns the ID of the message that was produced with this deduplication ID within the window, if any. */

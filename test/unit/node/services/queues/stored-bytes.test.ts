@@ -1,5 +1,7 @@
 /** Tests the estimate of how much each queue stores. */
+import { mock } from 'node:test';
 import { expect } from 'chai';
+import { compareSizes } from '../../../../../node/services/queues/commands/stored-bytes.js';
 import { ShardQueueService } from '../../../../../node/services/queues/queues.js';
 import { encode } from '../../../../../protocol/encoding/codec.js';
 import { OPERATIONS } from '../../../../../protocol/schema/operations.js';
@@ -63,5 +65,18 @@ describe('the stored bytes of a queue', () => {
     shard.ack(WORKER_A, 1, 1);
     const largest = shard.storedBytes.findLargest().sort((a, b) => b.bytes - a.bytes);
     expect(largest.slice(0, 3).map(({ name }) => name)).to.deep.equal(['jobs', 'q19', 'q18']);
+  });
+
+  it('follow the largest backlog among many queues, without measuring the unchanged queues again', () => {
+    const shard = setUpShard();
+    const findLargest = () => shard.storedBytes.findLargest().sort(compareSizes)[0]?.name;
+    for (let i = 0; i < 200; i++) shard.ask(PRODUCER, 'queue.enqueue', [encode(text(i === 150 ? 20 : 0))], `q${i}`);
+    expect(findLargest()).to.equal('q150');
+    shard.produce(text(30));
+    const { jobTables } = (shard.replica.machine.service(ShardQueueService) as ShardQueueService).lifecycle;
+    const measurements = mock.method(jobTables, 'bytesOf').mock;
+    expect([findLargest(), measurements.callCount() < 20]).to.deep.equal(['jobs', true]);
+    shard.purge();
+    expect(findLargest()).to.equal('q150');
   });
 });
