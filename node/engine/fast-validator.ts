@@ -52,7 +52,7 @@ function compileScanner({ shape, bound, hasExtraRules }: Field<unknown>): ValueS
     case 'oneOf':
       return () => shape.choices.includes(reader.text(LIMITS.name_length_max));
     case 'either':
-      return tupleFormScanner(shape.items) ?? namedValueScanner(shape.items);
+      return tupleFormScanner(shape.items) ?? numberOrTextScanner(shape.items) ?? namedValueScanner(shape.items);
     default:
       return () => false;
   }
@@ -65,6 +65,13 @@ function tupleFormScanner(alternatives: readonly Field<unknown>[]): ValueScanner
     shape?.kind === 'tuple' && !hasExtraRules ? [shape.items] : [],
   );
   return new Set(tuples.map(({ length }) => length)).size === forms.length ? tupleScanner(tuples) : undefined;
+}
+
+/** Returns a scanner if the alternatives are an integer and a text, as those of a reference to a job are. */
+function numberOrTextScanner(alternatives: readonly Field<unknown>[]): ValueScanner | undefined {
+  if (alternatives.map(({ shape }) => shape?.kind).join() !== 'integer,text') return undefined;
+  const [scanNumber, scanText] = alternatives.map(compileScanner) as [ValueScanner, ValueScanner];
+  return () => (reader.peek() === 'text' ? scanText() : scanNumber());
 }
 
 function flattenEither(field: Field<unknown>): Field<unknown>[] {

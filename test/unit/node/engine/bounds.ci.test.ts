@@ -218,6 +218,9 @@ describe("the argument validator's fast path", () => {
       ['queue.work', [[[1, 1, null]], 1, 30_000, 0, false]],
       ['queue.work', [[], 1, 30_000, 0, true, true]],
       ['queue.extend', [1, 1, 0, true]],
+      ['bullmq.add', [1, [[SAMPLE_BODY, 'mail', '', Object.entries({ priority: 5, dedup: 'order-1' })]], []]],
+      ['bullmq.work', [1, [[7, 'complete', Object.entries({ delivery: 1, result: SAMPLE_BODY })]], [['most', 1]]]],
+      ['bullmq.change', ['order-1', 'extend', [['value', 30_000]]]],
       ['lane.confirm', [[1, 200, 70_000]]],
     ] as const)
       expect(compileFastValidator(OPERATIONS[name].argument)(encode(argument)), name).to.equal(true);
