@@ -12,7 +12,7 @@ const plainReader = new MsgpackReader('the value');
 export function decodeBody(body: Buffer): unknown {
   try {
     const value = plainReader.decodeIfPlain(body);
-    if (value !== undefined && !hasReplacementChar(value)) return value;
+    if (value !== undefined) return value;
   } catch {
     // Fall through to `exactValue`, which accepts more types than `decode`.
   }
@@ -39,11 +39,4 @@ function hasBigIntOrMap(value: unknown): boolean {
   if (typeof value === 'bigint' || value instanceof Map) return true;
   if (typeof value !== 'object' || value === null || Buffer.isBuffer(value)) return false;
   return Object.values(value).some(hasBigIntOrMap);
-}
-
-/** True if `value` contains U+FFFD, which `decode` substitutes for invalid UTF-8. */
-function hasReplacementChar(value: unknown): boolean {
-  if (typeof value === 'string') return value.includes('\ufffd');
-  if (typeof value !== 'object' || value === null || Buffer.isBuffer(value)) return false;
-  return Object.entries(value).some(([key, child]) => key.includes('\ufffd') || hasReplacementChar(child));
 }

@@ -94,7 +94,7 @@ export const oneOf = <const T extends string>(...choices: readonly T[]): Field<T
 
 /** Truncates `value` to fit a `text(max)` field, and replaces unpaired surrogates, which cannot be encoded. */
 export function clipText(value: string, max: number): string {
-  return value.slice(0, max).replace(/\p{Surrogate}/gu, '\ufffd');
+  return value.slice(0, max).toWellFormed();
 }
 
 export const bytes = (max: number): Field<Buffer> =>

@@ -48,7 +48,7 @@ export class MsgpackReader {
   #offset = 0;
   #end = 0;
   #itemCount = 0;
-  /** During `decodeIfPlain`: whether the input has a timestamp or a large integer. Otherwise undefined. */
+  /** During `decodeIfPlain`: whether only `exactValue` can read the input faithfully. Otherwise undefined. */
   #needsExactValue: boolean | undefined;
 
   /** `subject` names the input in error messages, such as "the envelope". */
@@ -175,7 +175,10 @@ export class MsgpackReader {
     return value;
   }
 
-  /** Like `decode`, but returns undefined instead of throwing for a timestamp or an integer beyond 2^53 - 1. */
+  /**
+   * Like `decode`, but returns undefined instead of throwing for a timestamp or an integer beyond 2^53 - 1. It also
+   * does so for a text with U+FFFD, which `decode` substitutes for invalid UTF-8.
+   */
   decodeIfPlain(bytes: Buffer): unknown {
     this.#needsExactValue = false;
     try {
@@ -336,7 +339,11 @@ export class MsgpackReader {
 
   #readText(length: number): string {
     const start = this.skip(length);
-    return internAscii(this.#bytes, start, this.#offset) ?? this.#bytes.toString('utf8', start, this.#offset);
+    const interned = internAscii(this.#bytes, start, this.#offset);
+    if (interned !== undefined) return interned;
+    const text = this.#bytes.toString('utf8', start, this.#offset);
+    if (this.#needsExactValue === false) this.#needsExactValue = text.includes('\ufffd');
+    return text;
   }
 
   #readView(length: number): Buffer {

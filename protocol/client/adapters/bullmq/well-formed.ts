@@ -2,11 +2,10 @@
  * Replaces unpaired surrogates, which the protocol rejects. Redis stores them as U+FFFD, except in JSON that BullMQ has
  * serialized.
  */
-import { clipText } from '../../../encoding/fields.js';
 
 /** Returns any value other than a string unchanged. */
 export function toWellFormed<T>(value: T): T {
-  return typeof value === 'string' ? (clipText(value, value.length) as T) : value;
+  return typeof value === 'string' ? (value.toWellFormed() as T) : value;
 }
 
 /** Serializes options, which reach Redis as MessagePack. `JSON.stringify` escapes only unpaired surrogates. */
