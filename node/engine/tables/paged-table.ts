@@ -276,6 +276,8 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
   #addToRecent(key: K, value: V | typeof TOMBSTONE): ChangedRow<V> {
     const change: ChangedRow<V> = { value, existsInOlderLayer: value !== TOMBSTONE, bytes: 0 };
     this.#recent.put(key, change);
+    // The change hides the cached row. If that stayed, it would outlive the young generation, and need a full collection.
+    this.#readCache.delete(key);
     this.#onFirstChange?.();
     this.#onFirstChange = undefined;
     return change;

@@ -49,6 +49,11 @@ export class ReadCache<K, V> {
     this.#bytes += bytes;
   }
 
+  /** Forgets a row. Its bytes count until the cache is cleared. */
+  delete(key: K): void {
+    this.#rows.delete(key);
+  }
+
   clear(): void {
     this.#budget.release(this, this.#bytes);
     this.#rows = createIndex(this.#compare);

@@ -21,7 +21,7 @@ const RESTORED: Readonly<Record<string, string>> = {
   failure: `queues.dead_errors queues.dead_errors.stacks queues.dead_errors.by_queue queues.retry_errors
     queues.retry_errors.stacks queues.retry_errors.by_queue queues.reasons queues.stacks`,
   dead: 'queues.finished.dead queues.finished.dead.segments',
-  unique: 'queues.unique queues.unique.keys queues.unique.latest',
+  unique: 'queues.unique queues.unique.blocks queues.unique.keys queues.unique.latest',
   open: 'queues.flows.open',
   child:
     'queues.flows.parents queues.flows.links queues.flows.children queues.flows.children.by_queue queues.flows.totals',

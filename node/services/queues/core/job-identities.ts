@@ -29,6 +29,8 @@ const IDENTITY_ROW: JobRowCodec<JobIdentity> = {
 export class JobIdentities implements JobFeature {
   readonly #table: JobTable<JobIdentity>;
   readonly #idByKey: PagedIndex<readonly [queue: string, indexedKey: string], number>;
+  /** Consecutive jobs usually have the same name, and then share one row in memory. */
+  #lastAdded: JobIdentity = { name: '', key: '' };
 
   constructor(tables: Tables, jobTables: JobTables) {
     this.#table = jobTables.open('queues.identities', IDENTITY_ROW, { since: 6 });
@@ -70,7 +72,9 @@ export class JobIdentities implements JobFeature {
   }
 
   onAdded(queue: string, id: number, { name = '', key = '' }: AddOptions): void {
-    if (name !== '' || key !== '') this.#table.put(queue, id, { name, key }, true);
+    if (name === '' && key === '') return;
+    if (name !== this.#lastAdded.name || key !== this.#lastAdded.key) this.#lastAdded = { name, key };
+    this.#table.put(queue, id, this.#lastAdded, true);
   }
 
   describe(queue: string, id: number): JobProperty[] {

@@ -1,7 +1,7 @@
 /** Side tables with a row for some jobs. They share one byte limit, and a queue without rows never reads them. */
 import { u53 } from '../../../../protocol/encoding/fields.js';
 import { addCount } from '../../../../protocol/util/maps.js';
-import { StateMachineRules } from '../../../engine/rules.js';
+import { RULES_V11, rowsVersionOf, StateMachineRules } from '../../../engine/rules.js';
 import type { PagedIndex, PagedRowCodec } from '../../../engine/tables/paged-table.js';
 import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
 import { numberRow, type RowCodec, recordRow } from '../../../engine/tables/stored-table.js';
@@ -11,6 +11,7 @@ import type { Tables } from '../../../engine/tables/tables.js';
 import { FirstJobs } from './first-jobs.js';
 import { JobRowBlocks } from './job-row-blocks.js';
 import { historyShareOf, type QueueLimits } from './limits.js';
+import { MigratingJobRows } from './migrating-job-rows.js';
 
 const JOB_KEY = tupleKey('string', 'number');
 type JobKey = TupleKey<readonly ['string', 'number']>;
@@ -28,6 +29,8 @@ export interface JobRowCodec<V> extends Pick<RowCodec<JobKey, V>, 'pack' | 'unpa
   sizeOf(row: V): number;
   /** True if rows are small and most jobs of a queue have one, so that they are stored in blocks. */
   readonly isDense?: true;
+  /** Like `isDense`, for a table that was released without blocks (see `MigratingJobRows`). */
+  readonly becameDense?: true;
 }
 
 interface JobTableOptions {
@@ -146,7 +149,7 @@ export class JobTables {
 export class JobTable<V> {
   /** The total size of this table's rows. */
   bytes = 0;
-  readonly #rows: PagedIndex<JobKey, V> | JobRowBlocks<V>;
+  readonly #rows: PagedIndex<JobKey, V> | JobRowBlocks<V> | MigratingJobRows<V>;
   readonly name: string;
   readonly usageByQueue: Table<string, Usage>;
   readonly #codec: JobRowCodec<V>;
@@ -159,7 +162,12 @@ export class JobTable<V> {
       unpack: codec.unpack,
       bytesOf: (key, row) => jobRowBytes(key[0], codec.sizeOf(row)),
     };
-    this.#rows = codec.isDense ? new JobRowBlocks(open, rowCodec) : open(rowCodec);
+    const openBlocks = <R>(row: PagedRowCodec<JobKey, R>) =>
+      openPagedV5(tables, `${name}.blocks`, JOB_KEY, { ...row, since: rowsVersionOf(RULES_V11) });
+    if (codec.becameDense) {
+      const blocks = new JobRowBlocks(openBlocks, rowCodec);
+      this.#rows = new MigratingJobRows(open(rowCodec), blocks, new StateMachineRules(tables));
+    } else this.#rows = codec.isDense ? new JobRowBlocks(open, rowCodec) : open(rowCodec);
     this.name = name;
     this.usageByQueue = usageByQueue;
     this.#codec = codec;

@@ -77,6 +77,7 @@ const NAME = text(LIMITS.name_length_max);
 const JOB_ROW: JobRowCodec<UniqueJob> = {
   ...recordRow({ group: NAME, key: NAME, isDead: flag, previousId: u53, nextId: u53, due: u53 }),
   sizeOf: ({ group, key }) => sizeOfRows(group, key),
+  becameDense: true,
 };
 
 export class UniqueJobs implements JobFeature {

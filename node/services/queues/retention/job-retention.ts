@@ -77,6 +77,7 @@ export class JobRetention implements JobFeature {
   readonly #host: RetentionHost;
   readonly #requested: Table<string, RequestedRetention>;
   readonly #options: JobTable<RetentionOptions>;
+  #lastOptions: RetentionOptions = {};
   /** The last sequence number at each end of the lists. */
   readonly #sequences: Table<number, number>;
   /** The wall-clock time at which each class must drop its oldest job. Classes that need not have no row. */
@@ -109,7 +110,9 @@ export class JobRetention implements JobFeature {
   }
 
   onAdded(queue: string, id: number, options: AddOptions): void {
-    if (hasRetentionOptions(options)) this.#options.put(queue, id, pickRetentionOptions(options), true);
+    if (!hasRetentionOptions(options)) return;
+    this.#lastOptions = pickRetentionOptions(options, this.#lastOptions);
+    this.#options.put(queue, id, this.#lastOptions, true);
   }
 
   describe(queue: string, id: number): JobProperty[] {

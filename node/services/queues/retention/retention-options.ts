@@ -25,8 +25,10 @@ export function hasRetentionOptions(options: RetentionOptions): boolean {
   );
 }
 
-export function pickRetentionOptions(options: RetentionOptions): RetentionOptions {
+/** Returns `earlier` if it has the same options, so that consecutive jobs share one row in memory. */
+export function pickRetentionOptions(options: RetentionOptions, earlier: RetentionOptions): RetentionOptions {
   const { keep_completed, keep_completed_ms, keep_dead, keep_dead_ms } = options;
+  if (OPTION_NAMES.every((name) => options[name] === earlier[name])) return earlier;
   return { keep_completed, keep_completed_ms, keep_dead, keep_dead_ms };
 }
 
