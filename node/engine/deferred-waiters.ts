@@ -30,8 +30,12 @@ export class DeferredWaiters {
     if (at.work === undefined) return true;
     const isAdmitted = this.#budget.isAvailable(at) && !effects.isWaitSuspended(waiter);
     if (isAdmitted) this.#budget.spend(1);
-    else if (!this.has(name)) this.#names.put(name, 0);
+    else this.add(name);
     return isAdmitted;
+  }
+
+  add(name: string): void {
+    if (!this.has(name)) this.#names.put(name, 0);
   }
 
   /** Serves each deferred name at most once. The service's deadline must be 0 while a name is deferred. */

@@ -1,9 +1,10 @@
 /** Fast paths for encoding and decoding every enqueue and dequeue. Tests compare them with the general codec. */
 import { decode } from '../../protocol/encoding/codec.js';
-import { MsgpackReader } from '../../protocol/encoding/reader.js';
+import { ignoreFieldError, MsgpackReader } from '../../protocol/encoding/reader.js';
 import { encodedBinarySize, encodedUintSize, MsgpackWriter } from '../../protocol/encoding/writer.js';
 import { type FieldsOf, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
 import type { Argument } from '../../protocol/schema/primitives/params.js';
+import { CACHE_SERVICE } from '../../protocol/schema/services/cache.js';
 import { type Encoded, encodeTyped, type ResultValue } from './encoded.js';
 
 const reader = new MsgpackReader('the argument');
@@ -33,6 +34,25 @@ export function decodeEnqueue(body: Buffer): FieldsOf<'queue.enqueue'> | undefin
 /** Decodes a body that is exactly [u32], or returns undefined. */
 export function decodeWait(body: Buffer): FieldsOf<'queue.take'> | undefined {
   return reader.tryReadArray(body, 1, readIntegerItem);
+}
+
+/** Decodes a write of a value without a condition, or returns undefined. The value shares memory with the body. */
+export function decodePlainWrite(body: Buffer): FieldsOf<'line.write'> | undefined {
+  try {
+    reader.open(body);
+    const itemCount = reader.arrayLength(4);
+    if (itemCount < 3 || reader.peek() !== 'bytes') return undefined;
+    const value = reader.view(CACHE_SERVICE.limits.value_bytes_max.value);
+    const expire_ms = reader.u53();
+    if (reader.peek() !== 'nil') return undefined;
+    reader.skip(1);
+    if (itemCount === 4 && reader.peek() !== 'flag') return undefined;
+    const evictable = itemCount === 4 && reader.flag();
+    reader.end();
+    return { value, expire_ms, condition: null, evictable };
+  } catch (error) {
+    return ignoreFieldError(error);
+  }
 }
 
 export function writeInteger(value: number): Encoded<number> {

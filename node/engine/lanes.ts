@@ -13,11 +13,20 @@ import { decode, encode } from '../../protocol/encoding/codec.js';
 import { any, text, tuple } from '../../protocol/encoding/fields.js';
 import { type ErrorDetails, isErrorCode } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
+import { isMemberSequence, toMemberSequence } from '../../protocol/schema/services/key-batches.js';
 import { LANE_SERVICE } from '../../protocol/schema/services/lanes.js';
 import { type LimitValues, toLimitValues } from '../../protocol/schema/services/service.js';
 import { ResponseCache } from './response-cache.js';
 import { RULES_V3, RULES_V4, RULES_V6 } from './rules.js';
-import { type CommandId, type GroupResourceUsage, type Outcome, PENDING, rejection, result } from './service.js';
+import {
+  type CommandId,
+  type CommandPart,
+  type GroupResourceUsage,
+  type Outcome,
+  PENDING,
+  rejection,
+  result,
+} from './service.js';
 import type { RowCodec } from './tables/stored-table.js';
 import type { Table } from './tables/table.js';
 import { numberKey, pairKey } from './tables/table-keys.js';
@@ -52,6 +61,7 @@ const RESPONSE_DEFERRED = 2;
 const PENDING_COMMANDS_MAX = 8192;
 
 const NO_BYTES = Buffer.alloc(0);
+const NO_SEQUENCES: readonly number[] = [];
 /** The fixed number of bytes that a rejection counts for in the limits on cached responses. */
 const REJECTION_CHARGE_BYTES = 128;
 
@@ -142,7 +152,7 @@ export class Lanes {
   admit(lane: LaneState, sequence: number, confirmed: number, freesSpace: boolean): Outcome | undefined {
     const { responses } = lane;
     this.dropConfirmed(lane, confirmed);
-    if (sequence <= responses.last) return this.#readResponse(lane, sequence);
+    if (this.#hasRun(lane, sequence)) return this.#readResponse(lane, sequence);
     if (sequence > responses.last + 1) return rejection('LANE_GAP', undefined, { expected: responses.last + 1 });
     if (responses.size >= LIMITS.window_max) return WINDOW_FULL;
     return freesSpace || this.#isWithinLimits(lane) ? undefined : WINDOW_FULL;
@@ -164,9 +174,11 @@ export class Lanes {
         break;
       case 'pending':
         lane.responses.append(RESPONSE_DEFERRED, NO_BYTES);
-        lane.pendingCount++;
-        this.#deferredOutcomes.put([lane.session, lane.responses.last], PENDING);
         break;
+    }
+    for (const sequence of pendingSequencesOf(lane.responses.last, outcome)) {
+      lane.pendingCount++;
+      this.#deferredOutcomes.put([lane.session, sequence], PENDING);
     }
     this.#totalBytes += laneBytes(lane) - before;
     this.#countErrorMessage(lane, lane.responses.last, 1);
@@ -174,7 +186,7 @@ export class Lanes {
 
   cachedResponse(session: number, sequence: number): Outcome | undefined {
     const lane = this.#lanes.get(session);
-    return lane === undefined || sequence > lane.responses.last ? undefined : this.#readResponse(lane, sequence);
+    return lane === undefined || !this.#hasRun(lane, sequence) ? undefined : this.#readResponse(lane, sequence);
   }
 
   /** Sets a waiting command's outcome; false if it is not waiting. A reserved result leaves the command pending. */
@@ -242,6 +254,12 @@ export class Lanes {
       if (form === 'pending') yield { session, lane };
   }
 
+  /** A command of a batch has a sequence number of its own only from its wait until its outcome is confirmed. */
+  #hasRun({ session, responses }: LaneState, sequence: number): boolean {
+    if (sequence <= responses.last) return true;
+    return isMemberSequence(sequence) && this.#deferredOutcomes.get([session, sequence]) !== undefined;
+  }
+
   #readResponse(lane: LaneState, sequence: number): Outcome {
     const { responses } = lane;
     const waited = lane.pendingCount > 0 ? this.#deferredOutcomes.get([lane.session, sequence]) : undefined;
@@ -307,6 +325,18 @@ export class Lanes {
     if (this.#lanes.get(lane.session) === undefined) this.#lanes.put(lane.session, lane);
     else this.#lanes.touch(lane.session);
   }
+}
+
+/** Returns the sequence numbers that wait after a command has run: its own, or those of the commands in a batch. */
+export function pendingSequencesOf(sequence: number, outcome: Outcome): readonly number[] {
+  if (outcome.form === 'pending') return [sequence];
+  const parts = outcome.form === 'result' ? outcome.batch?.parts : undefined;
+  if (!parts?.some(isPending)) return NO_SEQUENCES;
+  return parts.flatMap((part, position) => (isPending(part) ? toMemberSequence(sequence, position) : []));
+}
+
+function isPending({ outcome }: CommandPart): boolean {
+  return outcome.form === 'pending';
 }
 
 function createLane(session: number, responses: ResponseCache): LaneState {

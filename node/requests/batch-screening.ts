@@ -1,9 +1,10 @@
 /**
- * Applies the checks that precede the log to each command of a `queue.batch`. A rejected command is replaced with a
+ * Applies the checks that precede the log to each command of a batch. A rejected command is replaced with a
  * `lane.void`, so that the others still run, and its error is put into the response.
  */
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
+import type { BatchKind } from '../../protocol/schema/batch-kinds.js';
 import { OPERATIONS } from '../../protocol/schema/operations.js';
 import {
   type BatchedCommand,
@@ -11,21 +12,20 @@ import {
   decodeBatch,
   encodeBatch,
   encodeBatchResult,
-  findBatchable,
   SCREENING_CODES,
   VOID_COMMAND,
 } from '../../protocol/schema/services/queues/queue-batches.js';
 import { type Envelope, encodeEnvelope } from '../../protocol/wire/envelope.js';
+import { NO_SUCH_NAME, NOT_BATCHABLE } from '../engine/batches.js';
 import { validateArgument } from '../engine/validate.js';
 import { type Requester, replaceResponse, toFailureFields } from '../network/client.js';
 import type { Replica } from '../replication/replicas/replica.js';
-import { NO_SUCH_QUEUE, NOT_BATCHABLE } from '../services/queues/extensions/batches.js';
 import { isReleasingOwnHold } from './hold-release.js';
 import { checkArgumentVersion, checkRetired } from './version-check.js';
 
 const BATCH_OPERATION = OPERATIONS['queue.batch'];
 const NOT_BATCHABLE_ERROR = new ConcordError(NOT_BATCHABLE.code, NOT_BATCHABLE.message);
-const NO_SUCH_QUEUE_ERROR = new ConcordError(NO_SUCH_QUEUE.code, NO_SUCH_QUEUE.message);
+const NO_SUCH_NAME_ERROR = new ConcordError(NO_SUCH_NAME.code, NO_SUCH_NAME.message);
 
 export interface BatchChecks {
   readonly replica: Pick<Replica, 'machine' | 'suspended' | 'findOutdatedMember'>;
@@ -43,13 +43,14 @@ export interface BatchChecks {
 export function screenBatch(
   client: Requester,
   batch: Envelope,
+  { findMember }: BatchKind,
   checks: BatchChecks,
 ): { readonly client: Requester; readonly envelope: Buffer } | undefined {
   const { queues = [], commands = [] } = decodeBatch(batch.body) ?? {};
   let routed: BatchedCommand | undefined;
   const check = (command: BatchedCommand): ConcordError | undefined => {
     const { operation, name, body } = command;
-    if (findBatchable(operation, body) === undefined) return checkRetired(operation) ?? NOT_BATCHABLE_ERROR;
+    if (findMember(operation, body) === undefined) return checkRetired(operation) ?? NOT_BATCHABLE_ERROR;
     const denial = checks.checkPermissions && findDenial({ ...batch, ...command }, checks);
     if (denial !== undefined) return denial;
     if (routed?.operation !== operation || routed.name !== name) {
@@ -65,7 +66,7 @@ export function screenBatch(
     if (operation === VOID_COMMAND.operation) return VOID_COMMAND;
     const name = queues[queue];
     const command = { operation, name: name ?? '', body };
-    const error = name === undefined ? NO_SUCH_QUEUE_ERROR : check(command);
+    const error = name === undefined ? NO_SUCH_NAME_ERROR : check(command);
     if (error === undefined) return command;
     errorByPosition.set(position, error);
     const index = (SCREENING_CODES as readonly string[]).indexOf(error.code);

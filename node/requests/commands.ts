@@ -1,6 +1,6 @@
 /** Validates client commands, and passes the valid ones to the scheduler. */
 import { ConcordError } from '../../protocol/errors.js';
-import { OPERATIONS } from '../../protocol/schema/operations.js';
+import { type BatchKind, findBatchKind } from '../../protocol/schema/batch-kinds.js';
 import { decodeEnvelope, type Envelope } from '../../protocol/wire/envelope.js';
 import type { MessageOf } from '../../protocol/wire/messages.js';
 import { validateArgument } from '../engine/validate.js';
@@ -11,15 +11,12 @@ import { screenBatch } from './batch-screening.js';
 import { screenReply } from './chunk-screening.js';
 import { CommandScheduler, type SchedulerHost } from './command-scheduler.js';
 import { findCronProblem, readCronSchedule } from './cron-check.js';
-import { checkReserve } from './disk-admission.js';
+import { createSpaceCheck } from './disk-admission.js';
 import { canReleaseHold, isReleasingOwnHold } from './hold-release.js';
 import { encodeLaneVoid, encodeUnfencedLaneVoid, replaceVoidError } from './rejection.js';
 import { checkReservedLock } from './reserved-lock.js';
-import { spaceUseOf } from './space-use.js';
 import { checkArgumentVersion, checkRetired } from './version-check.js';
 import { WorkBudget } from './work-budget.js';
-
-const QUEUE_BATCH = OPERATIONS['queue.batch'].number;
 
 /** Longest time that the leader spends on consecutive cron checks before it rejects further ones as OVERLOADED. */
 const CRON_BURST_MS = 50;
@@ -85,8 +82,9 @@ export class CommandHandler {
       checkReservedLock(envelope) ??
       this.#host.checkVoucher?.(client.user, envelope) ??
       this.#checkSchedule(envelope, replica);
-    if (invalid === undefined && envelope.operation === QUEUE_BATCH)
-      this.#acceptBatch(client, message, envelope, replica, denial);
+    const batchKind = findBatchKind(envelope.operation);
+    if (invalid === undefined && batchKind !== undefined)
+      this.#acceptBatch(client, message, envelope, batchKind, replica, denial);
     else if (invalid === undefined) {
       if (isVerified || !replica.raft.isLeader || !this.#startPreconditionCheck(client, message, envelope))
         this.scheduler.accept(client, correlation, envelope, bytes, replica);
@@ -113,7 +111,7 @@ export class CommandHandler {
     const replica = this.#groups.replica(group);
     if (replica === undefined || session === 0 || principal !== client.user) return false;
     // The commands of a batch are checked one by one. A fencing token would apply even if all of them were rejected.
-    if (operation === QUEUE_BATCH && envelope.fence === '') {
+    if (findBatchKind(operation) !== undefined && envelope.fence === '') {
       this.submit(client, message, false, error);
       return true;
     }
@@ -131,24 +129,22 @@ export class CommandHandler {
     client: Requester,
     { correlation, envelope: bytes }: MessageOf<'command'>,
     batch: Envelope,
+    kind: BatchKind,
     replica: Replica,
     denial: ConcordError | undefined,
   ): void {
     const host = this.#host;
-    const screened = screenBatch(client, batch, {
+    const screened = screenBatch(client, batch, kind, {
       replica,
       checkRouting: (command) => this.#groups.checkRouting(command),
       checkPermissions:
         denial && ((command) => (host.checkPermissions ? host.checkPermissions(batch.principal, command) : denial)),
-      checkSpace:
-        replica.raft.isLeader && host.lacksSpace(replica)
-          ? (command) => checkReserve(host, spaceUseOf(command, replica), replica)
-          : undefined,
+      checkSpace: replica.raft.isLeader ? createSpaceCheck(host, replica) : undefined,
     });
     if (screened === undefined) this.scheduler.accept(client, correlation, batch, bytes, replica);
     else {
       const { client: reporting, envelope: rest } = screened;
-      this.scheduler.accept(reporting, correlation, decodeEnvelope(rest), rest, replica, QUEUE_BATCH);
+      this.scheduler.accept(reporting, correlation, decodeEnvelope(rest), rest, replica, batch.operation);
     }
   }
 

@@ -1,5 +1,6 @@
 /** Decides whether the disks of a Raft group have space for a command. */
 import { ConcordError } from '../../protocol/errors.js';
+import type { BatchedCommand } from '../../protocol/schema/services/queues/queue-batches.js';
 import { decodeEnvelope } from '../../protocol/wire/envelope.js';
 import type { PressureController } from '../replication/checkpoints/pressure-controller.js';
 import type { Replica } from '../replication/replicas/replica.js';
@@ -35,7 +36,21 @@ export function admitToDisk(host: DiskHost, { replica, bytes }: PendingCommand):
   return refusal ?? (host.pressure.admitFinishing(replica, bytes.length) === 'admitted' ? undefined : 'backlog');
 }
 
-export function checkReserve(host: DiskHost, use: SpaceUse, replica: Replica): ConcordError | undefined {
+/** Returns the check that refuses single commands of a batch, or undefined if the Raft group has space for all. */
+export function createSpaceCheck(
+  host: DiskHost,
+  replica: Replica,
+): ((command: BatchedCommand) => ConcordError | undefined) | undefined {
+  if (host.lacksSpace(replica)) return (command) => checkReserve(host, spaceUseOf(command, replica), replica);
+  const keyPressure = host.keyPressureOf(replica);
+  if (keyPressure <= KEY_PRESSURE.backlog) return undefined;
+  return (command) => {
+    const refusal = checkKeyGrowth(command, replica, keyPressure);
+    return refusal === 'backlog' ? undefined : refusal;
+  };
+}
+
+function checkReserve(host: DiskHost, use: SpaceUse, replica: Replica): ConcordError | undefined {
   const isRefused = use === 'new' || (use === 'finishing' && host.pressure.isExhausted(replica));
   return isRefused ? noSpaceError(replica) : undefined;
 }

@@ -1,9 +1,10 @@
 /** Decides whether a command would take the disk space that keys and files must leave to queues. */
 import { ConcordError } from '../../protocol/errors.js';
+import { KEY_BATCH } from '../../protocol/schema/batch-kinds.js';
 import { findOperation } from '../../protocol/schema/operations.js';
 import { KEY_NAMING } from '../../protocol/schema/services/cache.js';
 import { FILE_SERVICE } from '../../protocol/schema/services/files.js';
-import type { BatchedCommand } from '../../protocol/schema/services/queues/queue-batches.js';
+import { type BatchedCommand, decodeBatch } from '../../protocol/schema/services/queues/queue-batches.js';
 import { readArgument } from '../engine/fast-codec.js';
 import type { Replica } from '../replication/replicas/replica.js';
 import { CoherenceService } from '../services/cache/coherence-service.js';
@@ -19,6 +20,13 @@ export function checkKeyGrowth(
   replica: Replica,
   pressure: number,
 ): ConcordError | 'backlog' | undefined {
+  if (command.operation === KEY_BATCH.operation) {
+    const { queues: keys = [], commands = [] } = decodeBatch(command.body) ?? {};
+    return commands
+      .values()
+      .map(([key, operation, body]) => checkKeyGrowth({ operation, name: keys[key] ?? '', body }, replica, pressure))
+      .find((refusal) => refusal !== undefined);
+  }
   const arbiter = replica.suspended ? undefined : replica.machine.service(CoherenceService)?.arbiter;
   const isRefused = ([key, value]: KeyWrite) => {
     if (value === null || arbiter?.isQueueKey(key, value ?? null)) return false;

@@ -6,7 +6,7 @@ import type { BullMQSettlement } from '../../protocol/schema/services/queues/bul
 import { SETTLEMENT } from '../../protocol/schema/services/queues/bullmq.js';
 import { parseBullMQKey, parseBullMQQueue } from '../../protocol/schema/services/queues/bullmq-format.js';
 import type { JobUpdate } from '../../protocol/schema/services/queues/job-updates.js';
-import type { BatchedCommand } from '../../protocol/schema/services/queues/queue-batches.js';
+import type { BatchedCommand, BatchFields } from '../../protocol/schema/services/queues/queue-batches.js';
 import { WORK_ACK } from '../../protocol/schema/services/queues/queue-delivery.js';
 import { DEFAULT_QUEUE } from '../../protocol/schema/services/queues/queue-model.js';
 import { QUEUE_DEFAULTS } from '../../protocol/schema/services/queues/queue-settings.js';
@@ -68,10 +68,8 @@ const RULES: { readonly [N in OperationName]?: Rule<FieldsOf<N>> } = {
   'line.update': classifyKey,
   'line.bind': classifyKey,
   'transaction.commit': classifyTransaction,
-  'queue.batch': ({ queues: names, commands }, _name, _queues, machine) =>
-    largestOf(
-      commands.map(([queue, operation, body]) => classify({ operation, name: names[queue] ?? '', body }, machine)),
-    ),
+  'queue.batch': ({ queues, commands }, _name, _queues, machine) => classifyBatch(queues, commands, machine),
+  'line.batch': ({ keys, commands }, _name, _queues, machine) => classifyBatch(keys, commands, machine),
 };
 const OPERATIONS_WITH_RULES = new Set(Object.keys(RULES).map((name) => OPERATIONS[name as OperationName].number));
 
@@ -92,6 +90,12 @@ function classify({ operation, name, body }: BatchedCommand, machine: GroupMachi
   const queues = machine?.service(ShardQueueService);
   if (rule && argument && machine && queues) return rule(argument, name || DEFAULT_QUEUE, queues, machine);
   return declared.operation.grows(body) ? 'new' : 'none';
+}
+
+function classifyBatch(names: readonly string[], commands: BatchFields['commands'], machine: GroupMachine): SpaceUse {
+  return largestOf(
+    commands.map(([name, operation, body]) => classify({ operation, name: names[name] ?? '', body }, machine)),
+  );
 }
 
 /** A job can hand over to one follow-up job. More would make the backlog grow. */

@@ -8,6 +8,7 @@ import { WORK_ROWS_MAX } from '../engine/tables/work-budget.js';
 import { LastBackup } from '../services/backups/last-backup.js';
 import { CacheLineCounts, CoherenceService } from '../services/cache/coherence-service.js';
 import { EvictionService } from '../services/cache/eviction-service.js';
+import { KeyBatchService } from '../services/cache/key-batch-service.js';
 import { KeyService } from '../services/cache/key-service.js';
 import { ValueStore } from '../services/cache/key-store.js';
 import type { CacheLineLimits } from '../services/cache/limits.js';
@@ -148,6 +149,7 @@ export function createShardMachine(
       new QueueDiagnosisService(queues, (queue, id, now) => readBullMQFacts(bullmq.jobs, queue, id, now)),
       lines,
       new KeyService(lines.arbiter),
+      new KeyBatchService(lines.arbiter),
       new EvictionService(lines.arbiter),
       new LoadService(lines.arbiter),
       watches,

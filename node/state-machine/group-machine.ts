@@ -9,7 +9,7 @@ import type { ClaimSource } from '../engine/claims.js';
 import { hasBudget } from '../engine/entry-budget.js';
 import { NULL_VALUE } from '../engine/fast-codec.js';
 import { FencingTokens } from '../engine/fences.js';
-import { CANCELLED, type LaneLimits, Lanes } from '../engine/lanes.js';
+import { CANCELLED, type LaneLimits, Lanes, pendingSequencesOf } from '../engine/lanes.js';
 import { type DecodedEntry, decodeEntry, type InternalEntry, type Revocation } from '../engine/log-entries.js';
 import { OperationDispatcher } from '../engine/operation-dispatcher.js';
 import { RULES_V4, RULES_V6, RULES_V9, StateMachineRules } from '../engine/rules.js';
@@ -578,8 +578,9 @@ export class GroupMachine {
     const fence = this.#applyFence(envelope, at);
     if (isOutcome(fence)) return fence;
     const outcome = this.#execute(envelope, at, fence !== undefined);
-    if (fence !== undefined && outcome.form === 'pending')
-      this.#waits.fenced.add({ ...fence, session: envelope.session, lane: envelope.lane });
+    if (fence !== undefined)
+      for (const lane of pendingSequencesOf(envelope.lane, outcome))
+        this.#waits.fenced.add({ ...fence, session: envelope.session, lane });
     return outcome;
   }
 

@@ -1,13 +1,14 @@
 /** Counts requests by operation and outcome. */
 import { findOperation } from '../../protocol/schema/operations.js';
 import { CACHE_SERVICE } from '../../protocol/schema/services/cache.js';
+import { KEY_BATCH_SERVICE } from '../../protocol/schema/services/key-batches.js';
 import { KEY_SERVICE } from '../../protocol/schema/services/key-operations.js';
 
 export const REQUEST_OUTCOMES = { done: 0, refused: 1, pending: 2, failed: 3, unknown: 4 } as const;
 export type RequestOutcomeCode = (typeof REQUEST_OUTCOMES)[keyof typeof REQUEST_OUTCOMES];
 
 /** Operation numbers below this limit are counted separately. All others are counted as operation 0. */
-const OPERATIONS_MAX = 256;
+const OPERATIONS_MAX = 320;
 const OUTCOME_COUNT = Object.keys(REQUEST_OUTCOMES).length;
 
 /** Omits the protocol overhead that no application requested: housekeeping, and the commands of the nodes' caches. */
@@ -15,7 +16,7 @@ const APPLICATION_OPERATIONS: readonly number[] = Array.from({ length: OPERATION
   (number) => {
     const declared = findOperation(number);
     if (declared === undefined || declared.operation.isHousekeeping) return false;
-    return declared.service !== CACHE_SERVICE && declared.service !== KEY_SERVICE;
+    return ![CACHE_SERVICE, KEY_SERVICE, KEY_BATCH_SERVICE].some((service) => service === declared.service);
   },
 );
 

@@ -1,7 +1,8 @@
 /** Generates the steps of a run: requests, retries, housekeeping entries, clock steps, checkpoints and restarts. */
 import { decodeEntry, type InternalEntry } from '../../node/engine/log-entries.js';
-import { type DeclaredOperation, findOperation, OPERATIONS } from '../../protocol/schema/operations.js';
+import { type DeclaredOperation, findOperation, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
+import { BATCHABLE_WRITE_NAMES } from '../../protocol/schema/services/key-batches.js';
 import { BATCHABLE_NAMES } from '../../protocol/schema/services/queues/queue-batches.js';
 import { QUEUE_NAMING } from '../../protocol/schema/services/queues/queue-model.js';
 import { ENVELOPE_FIELDS } from '../../protocol/wire/envelope.js';
@@ -98,7 +99,7 @@ export class DifferentialWorkload {
       this.clients.send({ ...random.pick(this.#contendedRequests), session: this.pickSession() }, random.chance(0.7));
     else {
       const declared = random.pick(mix.operations);
-      if (isBatchable(declared) && random.chance(BATCH_CHANCE)) this.#sendBatch(declared);
+      if (batchOf(declared) !== undefined && random.chance(BATCH_CHANCE)) this.#sendBatch(declared);
       const isSearch =
         declared.operation.kind === 'command' && random.chance(this.#lastSuccessByOperation.has(declared) ? 0.1 : 0.3);
       this.findAcceptedRequest(declared, isSearch ? ATTEMPTS_PER_SEARCH_MAX : 1);
@@ -144,7 +145,8 @@ export class DifferentialWorkload {
   /** Sends a batch that starts with `first`. The generic generator would fill a batch only with malformed commands. */
   #sendBatch(first: DeclaredOperation): void {
     const random = this.#random;
-    const candidates = this.#mix.operations.filter(isBatchable);
+    const batch = batchOf(first) as OperationName;
+    const candidates = this.#mix.operations.filter((declared) => batchOf(declared) === batch);
     const operations = [first, ...Array.from({ length: random.below(8) }, () => random.pick(candidates))];
     const requests = operations.map((declared) => {
       const related = this.#pickRelatedExchange(declared);
@@ -155,7 +157,7 @@ export class DifferentialWorkload {
       return this.clients.isRefusedByLeader(declared, body) ? [] : [[position, declared.operation.number, body]];
     });
     const argument = [requests.map(({ name }) => name), commands];
-    this.clients.send({ ...(requests[0] as ClientRequest), declared: declarationOf('queue.batch'), argument });
+    this.clients.send({ ...(requests[0] as ClientRequest), declared: declarationOf(batch), argument });
   }
 
   proposeHousekeeping(kind: InternalEntry['kind']): void {
@@ -326,8 +328,9 @@ export function areRelated(a: DeclaredOperation, b: DeclaredOperation): boolean 
   return a.service === b.service || (a.operation.nameRule === QUEUE_NAMING && b.operation.nameRule === QUEUE_NAMING);
 }
 
-function isBatchable({ name }: DeclaredOperation): boolean {
-  return BATCHABLE_NAMES.some((batchable) => batchable === name);
+function batchOf({ name }: DeclaredOperation): OperationName | undefined {
+  if (BATCHABLE_WRITE_NAMES.some((batchable) => batchable === name)) return 'line.batch';
+  return BATCHABLE_NAMES.some((batchable) => batchable === name) ? 'queue.batch' : undefined;
 }
 
 /** True for a result that reports that nothing was found or done. */

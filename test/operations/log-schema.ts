@@ -2,6 +2,7 @@
 import { ENTRY_KINDS, ENTRY_PAYLOADS } from '../../node/engine/log-entries.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import { OPERATIONS } from '../../protocol/schema/operations.js';
+import { BATCHABLE_WRITE_NAMES } from '../../protocol/schema/services/key-batches.js';
 import { findBatchable, SCREENING_CODES } from '../../protocol/schema/services/queues/queue-batches.js';
 import { QUEUE_SETTINGS, SETTING_ENTRIES } from '../../protocol/schema/services/queues/queue-settings.js';
 import type { NamingRule, Operation, ServiceDeclaration } from '../../protocol/schema/services/service.js';
@@ -33,6 +34,10 @@ export function describeLogSchema(): Fact[] {
       Object.entries(operations).flatMap(([name, operation]) => describeOperation(name, operation, home)),
     ),
     { since: OPERATIONS['queue.batch'].since, text: `queue.batch: screening codes ${SCREENING_CODES.join(' ')}` },
+    ...BATCHABLE_WRITE_NAMES.map((name) => ({
+      since: Math.max(OPERATIONS['line.batch'].since, OPERATIONS[name].since),
+      text: `line.batch: can contain ${name}`,
+    })),
     ...SETTING_ENTRIES.map(([name, { since, default: value, off }]) => ({
       since,
       text: `setting ${name}: default ${value}${off ? `, off ${off.value}` : ''}`,

@@ -6,6 +6,7 @@
 
 import { text } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
+import { KEY_BATCH } from '../../../protocol/schema/batch-kinds.js';
 import type { ArgumentOf, FieldsOf } from '../../../protocol/schema/operations.js';
 import type { Decoded } from '../../../protocol/schema/primitives/params.js';
 import { type AccessRequirement, readAccess, writeAccess } from '../../../protocol/schema/primitives/permissions.js';
@@ -18,9 +19,10 @@ import {
   HELD_LINE_STATE,
   KEEP_EXPIRY_MARKER,
 } from '../../../protocol/schema/services/cache.js';
+import { decodeBatch } from '../../../protocol/schema/services/queues/queue-batches.js';
 import type { HoldClaim, HoldScan } from '../../engine/claims.js';
 import { firstItems, hasBudget, withinBudget } from '../../engine/entry-budget.js';
-import { writeInteger } from '../../engine/fast-codec.js';
+import { decodePlainWrite, writeInteger } from '../../engine/fast-codec.js';
 import { PermittedNames } from '../../engine/listing-scope.js';
 import { RULES_V4, RULES_V8, RULES_V10 } from '../../engine/rules.js';
 import {
@@ -42,6 +44,7 @@ import { plainRow } from '../../engine/tables/stored-table.js';
 import type { Table } from '../../engine/tables/table.js';
 import { pairKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
+import { WORK_ROWS_MAX } from '../../engine/tables/work-budget.js';
 import { CoherenceDirectory } from './directory.js';
 import { type KeyStore, ValueStore } from './key-store.js';
 import { CACHE_LINE_LIMITS, type CacheLineLimits } from './limits.js';
@@ -87,7 +90,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
   /** For each recovery whose cache lines have not all been freed: the key at which to continue. */
   readonly #recoveries: Table<readonly [owner: number, backup: number], string>;
   /** `line.find` has never used its argument, so any body is accepted. */
-  readonly readers: ArgumentReaders<typeof CACHE_SERVICE> = { 'line.find': () => ({}) };
+  readonly readers: ArgumentReaders<typeof CACHE_SERVICE> = { 'line.find': () => ({}), 'line.write': decodePlainWrite };
   readonly handlers: Handlers<typeof CACHE_SERVICE> = {
     'line.take': (argument, ...rest) => this.arbiter.request(toLineRequest['line.take'](argument), ...rest),
     'line.peek': (_, ...rest) => this.arbiter.request(toLineRequest['line.peek'](), ...rest),
@@ -233,11 +236,27 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
   /** Returns the recalls that a command will cause, so that they can be sent while the command is being committed. */
   predictNotices(command: ProposedCommand): readonly CacheNotice[] {
     const { name, session, operation } = command;
+    if (operation === KEY_BATCH.operation) return this.#predictBatchNotices(command);
     if (!isLineOperation(operation)) return [];
     const line = this.#lines.get(name);
     if (line === undefined || line.waiting.length > 0) return [];
     const request = decodeLineRequest(command);
     return request === undefined ? [] : this.arbiter.neededRecalls(name, line, session, request);
+  }
+
+  /** Stops at the work budget, as the log entry will. */
+  #predictBatchNotices({ session, body }: ProposedCommand): CacheNotice[] {
+    if (this.#lines.size === 0) return [];
+    const { queues: keys = [], commands = [] } = decodeBatch(body) ?? {};
+    const notices: CacheNotice[] = [];
+    const seenKeys = new Set<string>();
+    for (const [key, operation, argument] of commands) {
+      const name = keys[key];
+      if (name === undefined || !KEY_BATCH.findMember(operation, argument) || seenKeys.has(name)) continue;
+      seenKeys.add(name);
+      if (notices.push(...this.predictNotices({ name, session, operation, body: argument })) >= WORK_ROWS_MAX) break;
+    }
+    return notices;
   }
 
   waitClaims(command: CommandId): AccessRequirement[] {

@@ -22,6 +22,7 @@ import {
   type Outcome,
   type OutcomeOf,
   PENDING,
+  type Pending,
   type Position,
   type Rejection,
   rejection,
@@ -96,7 +97,7 @@ export class LineArbiter {
   /** Serves a request immediately, or queues it behind earlier requests and the recall of conflicting copies. */
   request<Q extends LineRequest>(request: Q, command: Command, at: Position, effects: Effects): LineOutcome<Q>;
   request(request: LineRequest, command: Command, at: Position, effects: Effects): OutcomeOf<LineOperationName> {
-    const { name, session, lane, operation } = command;
+    const { name, session } = command;
     if ('take' in request && this.#refusesOwnership(name, request.take))
       return at.rulesVersion < RULES_V7
         ? OWNERSHIP_REFUSED
@@ -106,12 +107,24 @@ export class LineArbiter {
       this.directory.deleteIfUnused(name);
       return outcome;
     }
-    if (!effects.canWait(session)) return TOO_MANY_PENDING;
-    const full = this.checkWaitLimits(name, command.body.length);
+    const full = this.#checkCanWait(command, effects);
     if (full !== undefined) return full;
-    const waiter = { logIndex: at.index, session, lane, operation, body: toOwned(command.body) };
-    this.enqueue(name, waiter, request, at, effects);
+    this.enqueue(name, toWaiter(command, at), request, at, effects);
     return PENDING;
+  }
+
+  /** Queues a valid request, and leaves its recalls and its result to a later log entry. */
+  defer(command: Command, at: Position, effects: Effects): Rejection | Pending {
+    const full = this.#checkCanWait(command, effects);
+    if (full !== undefined) return full;
+    const { name } = command;
+    this.directory.enqueue(name, this.#ensureLine(name), toWaiter(command, at));
+    this.directory.deferred.add(name);
+    return PENDING;
+  }
+
+  #checkCanWait({ session, name, body }: Command, effects: Effects): Rejection | undefined {
+    return effects.canWait(session) ? this.checkWaitLimits(name, body.length) : TOO_MANY_PENDING;
   }
 
   mustWait(key: string, session: number, request: LineRequest, at: Position, effects: Effects): boolean {
@@ -415,6 +428,10 @@ export class LineArbiter {
     this.#lines.put(key, line);
     return line;
   }
+}
+
+function toWaiter({ session, lane, operation, body }: Command, { index }: Position): WaitingRequest {
+  return { logIndex: index, session, lane, operation, body: toOwned(body) };
 }
 
 /** Returns the wall-clock time at which a TTL ends (0: never), capped so that it fits into a row. */

@@ -4,7 +4,7 @@ import { toValueWrite } from '../../../protocol/coherence/wire.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import { type FieldsOf, OPERATIONS } from '../../../protocol/schema/operations.js';
 import { HELD_LINE_STATE, TAKE_MODE } from '../../../protocol/schema/services/cache.js';
-import { readArgument } from '../../engine/fast-codec.js';
+import { decodePlainWrite, readArgument } from '../../engine/fast-codec.js';
 import type { OutcomeOf } from '../../engine/service.js';
 import { EXPIRY_RECALL_OPERATION, type LineRow, RECALL_LEVEL, type WaitingRequest } from './rows.js';
 
@@ -82,7 +82,7 @@ export function decodeLineRequest({
   if (operation === TRANSACTION_OPERATION)
     return { transaction: body.equals(TRANSACTION_ACCESS_BODIES.write) ? 'write' : 'check' };
   const name = NAMES_BY_OPERATION.get(operation);
-  const argument = name && readArgument(name, body);
+  const argument = name && ((name === 'line.write' && decodePlainWrite(body)) || readArgument(name, body));
   return name && argument && toLineRequest[name](argument as never);
 }
 

@@ -79,6 +79,8 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   isHandshakeStale = false;
   /** The instance ID of the node's process, from the last welcome. */
   instanceId = '';
+  /** The newest log entry version that the node supports, from the last welcome. */
+  entryVersion = 0;
   /** True if the node has reported that it is shutting down, so new requests may be lost with the connection. */
   isStopping = false;
   readonly #timers: TimerHeap;
@@ -373,6 +375,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
       onSilent: () => this.#owner.onLinkSilent(this),
     });
     this.instanceId = welcome.features.find((feature) => feature.startsWith('life:')) ?? '';
+    this.entryVersion = entryVersionOf(welcome);
     this.isStopping = false;
     this.#isUp = true;
     this.#timers.setAligned(this.#idleTimer, IDLE_CHECK_INTERVAL_MS);

@@ -30,6 +30,7 @@ import { Uploads } from './chunked/uploads.js';
 import { IterationEnd } from './lanes/iteration-end.js';
 import { Lane } from './lanes/lane.js';
 import { type Wait, WaitVerifier } from './lanes/wait-verifier.js';
+import { WriteRound } from './lanes/write-round.js';
 import { Latch } from './latch.js';
 import { LongRunningCalls } from './long-running-calls.js';
 import { Session, type SessionSettings, type SessionWatcher } from './session.js';
@@ -96,6 +97,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   waitsForUploads = true;
   readonly #ownEnv: UnrefableEnv;
   readonly #uploads: Uploads = new Uploads(this);
+  readonly #writeRound: WriteRound;
   readonly #laneByGroup = new Map<string, Lane>();
   readonly #services: ClientService[] = [];
   readonly #defaultOptions: ResolvedOptions;
@@ -121,6 +123,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     this.subscriptions = new Subscriptions(this.queries, settings);
     this.longRunningCalls = new LongRunningCalls(this.timers);
     this.iterationEnd = new IterationEnd(this.timers, this.links);
+    this.#writeRound = new WriteRound(this.timers, this.iterationEnd);
     this.session = new Session(this.queries, settings, keepaliveThread, env.processIdentity);
     this.session.watch(this);
     this.sessionKeeper = new SessionKeeper(env.scheduler);
@@ -327,7 +330,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   lane(group: string): Lane {
     let lane = this.#laneByGroup.get(group);
     if (lane === undefined) {
-      lane = new Lane(group, this.session, this.iterationEnd);
+      lane = new Lane(group, this.session, this.iterationEnd, this.#writeRound);
       this.#laneByGroup.set(group, lane);
       if (this.session.isOpen) lane.beginSession(this.session.info.id);
     }

@@ -7,6 +7,7 @@ import { ELECTION_SERVICE } from './elections.js';
 import { EVICTION_SERVICE } from './evictions.js';
 import { FILE_SERVICE } from './files.js';
 import { HOLDER_SERVICE } from './holders.js';
+import { KEY_BATCH_SERVICE } from './key-batches.js';
 import { KEY_SERVICE } from './key-operations.js';
 import { LANE_SERVICE } from './lanes.js';
 import { LOAD_SERVICE } from './loads.js';
@@ -51,6 +52,7 @@ export const SERVICES = [
   CLUSTER_SERVICE,
   CACHE_SERVICE,
   KEY_SERVICE,
+  KEY_BATCH_SERVICE,
   EVICTION_SERVICE,
   LOAD_SERVICE,
   WATCH_SERVICE,

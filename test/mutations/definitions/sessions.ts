@@ -16,7 +16,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: LANES_FILE,
-        before: 'if (sequence <= responses.last) return this.#readResponse(lane, sequence);',
+        before: 'if (this.#hasRun(lane, sequence)) return this.#readResponse(lane, sequence);',
         after: `if (sequence < responses.last) return this.#readResponse(lane, sequence);
     if (sequence === responses.last) responses.last--;`,
       },

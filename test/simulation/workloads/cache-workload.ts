@@ -38,7 +38,7 @@ const LONG_TIMEOUT_MS = 400_000;
 const ADMIN_ACTION_SHARE = 0.03;
 /** Share of writes that go through the Raft log instead of a cache's memory. */
 const QUORUM_WRITE_SHARE = 0.15;
-/** Share of in-memory writes that are immediately followed by a second write. */
+/** Share of writes that are immediately followed by further writes. */
 const DOUBLE_WRITE_SHARE = 0.3;
 /** A client takes a cache line and ignores its recalls once per this many workload actions. */
 const ACTIONS_PER_IGNORED_RECALL = 500;
@@ -253,13 +253,24 @@ export class CacheWorkload implements ClientWorkload {
     const dice = this.#dice;
     // Only the node that received an in-memory write knows its outcome. If that node dies, even a long timeout does not
     // help, so calls that must succeed use the Raft log.
-    if (settings.mustSucceed || dice.happens(QUORUM_WRITE_SHARE)) return this.#writeToLog(client, key, settings);
+    if (settings.mustSucceed || dice.happens(QUORUM_WRITE_SHARE)) return this.#writeBurstToLog(client, key, settings);
     const node = this.pickNode();
     // Two back-to-back writes can be reordered on their way to the backup replica.
     const writes = Array.from({ length: dice.happens(DOUBLE_WRITE_SHARE) ? 2 : 1 }, () =>
       this.#writeRandomChange(client, key, settings, node, this.#durabilities.optionFor('memory')),
     );
     return Promise.all(writes);
+  }
+
+  /** The further writes share a batch with the first, and can time out while it is retried or they wait. */
+  #writeBurstToLog(client: Cluster, key: string, settings: CacheCallSettings): Promise<unknown> {
+    const dice = this.#dice;
+    const first = this.#writeToLog(client, key, settings);
+    const others = Array.from({ length: dice.happens(DOUBLE_WRITE_SHARE) ? 1 + dice.below(2) : 0 }, () => {
+      const timeout_ms = dice.pick([CALL_TIMEOUT_MS_MIN, CALL_TIMEOUT_MS_MAX]);
+      return this.#writeToLog(client, dice.pick(this.#config.caches.keys), { timeout_ms, mustSucceed: false });
+    });
+    return Promise.all([first, ...others]);
   }
 
   #writeToLog(client: Cluster, key: string, settings: CacheCallSettings): Promise<string> {

@@ -149,14 +149,15 @@ export class StateMachineGroup {
 /** Replaces a batch that has run with its members, each with the batch's outcome or with its own error. */
 function unpackBatch(command: ExecutedCommand): ExecutedCommand[] {
   const { operationName, body, outcome } = command;
-  if (operationName !== 'queue.batch' || outcome.form !== 'result') return [command];
-  const [queues, members] = OPERATIONS[operationName].argument.check(decode(body));
+  if ((operationName !== 'queue.batch' && operationName !== 'line.batch') || outcome.form !== 'result')
+    return [command];
+  const [names, members] = OPERATIONS[operationName].argument.check(decode(body));
   const [, failures] = decodeResult(operationName, outcome);
-  return members.map(([queue, operation, argument], i) => {
+  return members.map(([name, operation, argument], i) => {
     const [, code] = failures.find(([position]) => position === i) ?? [];
     return {
       ...command,
-      name: queues[queue] ?? '',
+      name: names[name] ?? '',
       operation,
       operationName: findOperation(operation)?.name,
       body: argument,

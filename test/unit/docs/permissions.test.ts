@@ -2,6 +2,7 @@
 import { expect } from 'chai';
 import { findMissingPermission } from '../../../node/engine/permissions.js';
 import { encode } from '../../../protocol/encoding/codec.js';
+import { findBatchKind } from '../../../protocol/schema/batch-kinds.js';
 import { isRetired, OPERATIONS } from '../../../protocol/schema/operations.js';
 import { type Permission, parsePermissions } from '../../../protocol/schema/primitives/permissions.js';
 import type { Operation } from '../../../protocol/schema/services/service.js';
@@ -49,7 +50,7 @@ describe('the permissions of the operations', () => {
   before(() => {
     outcomes = Object.entries(OPERATIONS as Record<string, Operation<unknown, unknown>>)
       // A batch needs the permissions of its commands.
-      .filter(([name, operation]) => !isRetired(operation) && name !== 'queue.batch')
+      .filter(([, operation]) => !isRetired(operation) && findBatchKind(operation.number) === undefined)
       .flatMap(([name, operation]) => tryOperation(name, operation));
   });
 

@@ -1,24 +1,32 @@
 /** One command that carries several calls. Each member keeps its own deadline, signal, result and error. */
 
 import { CODES, ConcordError, isErrorCode } from '../../../errors.js';
-import { OPERATIONS } from '../../../schema/operations.js';
-import { type BatchFailure, encodeBatch, VOID_COMMAND } from '../../../schema/services/queues/queue-batches.js';
+import { type BatchKind, KEY_BATCH } from '../../../schema/batch-kinds.js';
+import { toMemberSequence } from '../../../schema/services/key-batches.js';
+import {
+  BATCH_RESULT,
+  type BatchFailure,
+  encodeBatch,
+  VOID_COMMAND,
+} from '../../../schema/services/queues/queue-batches.js';
 import type { CallResponse } from '../types.js';
 import { Call, type CallOwner, type Carrier, type CommandSpec } from './call.js';
 import { copyError, withSubject } from './call-errors.js';
 import { fullResponse } from './results.js';
 import { errorFromWire } from './retry-policy.js';
 
-const BATCH_OPERATION = OPERATIONS['queue.batch'];
-
 export interface BatchOwner {
   /** Called with a member that has its result or error. */
   finishMember(member: Call): void;
+  onFinished(batch: BatchCall): void;
   /** Called if the batch has failed as a whole. Returns true if its members are now queued as separate commands. */
   trySendSeparately(batch: BatchCall, error: ConcordError): boolean;
 }
 
 export class BatchCall extends Call implements Carrier {
+  /** How often the leader has refused the batch as a whole. */
+  refusalCount = 0;
+  readonly #batchKind: BatchKind;
   readonly #batchOwner: BatchOwner;
   /** The calls in the command, in order. A call that is abandoned after the command may have run stays in the list. */
   #members: readonly Call[];
@@ -29,10 +37,10 @@ export class BatchCall extends Call implements Carrier {
   #currentBody: Buffer | undefined;
 
   /** `members` must not be empty. */
-  constructor(lane: CallOwner, owner: BatchOwner, members: readonly Call[]) {
+  constructor(lane: CallOwner, owner: BatchOwner, kind: BatchKind, members: readonly Call[]) {
     const [{ started_ms }] = members as [Call];
     const spec: CommandSpec = {
-      operation: BATCH_OPERATION.number,
+      operation: kind.operation,
       name: '',
       body: encodeBatch(members),
       encodeBodyAt: () => this.#encodeAttempt(),
@@ -41,8 +49,9 @@ export class BatchCall extends Call implements Carrier {
       order: members.some((member) => member.isUrgent) ? 'independent' : 'ordinary',
       toResult: fullResponse,
     };
-    super(lane, spec, started_ms, { node: '', isInternal: false });
+    super(lane, spec, started_ms, { node: '', isInternal: members.some((member) => member.isInternal) });
     if (!this.isUrgent && members.some(({ kind }) => kind === 'add')) this.kind = 'add';
+    this.#batchKind = kind;
     this.#batchOwner = owner;
     this.#members = members;
     this.#currentBody = spec.body;
@@ -60,6 +69,11 @@ export class BatchCall extends Call implements Carrier {
     return this.#members;
   }
 
+  override finish(): void {
+    super.finish();
+    this.#batchOwner.onFinished(this);
+  }
+
   withdraw(member: Call): boolean {
     if (this.mayHaveRun) member.markDone();
     else {
@@ -75,6 +89,23 @@ export class BatchCall extends Call implements Carrier {
     const members = this.#takeMembers();
     for (const member of members) member.leaveBatch(mayHaveRun);
     return members;
+  }
+
+  /**
+   * Removes the commands that wait in the cluster according to the batch's result, and returns them by sequence number.
+   * The call is undefined if it was abandoned.
+   */
+  takePendingMembers(result: unknown): [sequence: number, call: Call | undefined][] {
+    if (this.#batchKind !== KEY_BATCH) return [];
+    return findPendingPositions(result).map((position) => {
+      const member = this.#members[position];
+      const call = member?.stage === 'batched' ? member : undefined;
+      if (call !== undefined) {
+        call.batch = undefined;
+        call.leaveBatch(true);
+      }
+      return [toMemberSequence(this.sequence, position), call];
+    });
   }
 
   #takeMembers(): Call[] {
@@ -95,7 +126,7 @@ export class BatchCall extends Call implements Carrier {
 
   #onResult({ value, node, group, term, index, ms }: CallResponse): void {
     const members = this.#members;
-    const [outcomes, failures] = BATCH_OPERATION.result.check(value);
+    const [outcomes, failures] = BATCH_RESULT.check(value);
     for (const failure of failures) outcomes[failure[0]] = toError(failure, members);
     if (outcomes.length !== members.length)
       throw new ConcordError('INTERNAL', `node ${node} sent a malformed response to a batch of commands`);
@@ -119,6 +150,14 @@ export class BatchCall extends Call implements Carrier {
       this.#batchOwner.finishMember(member);
     }
   }
+}
+
+/** A malformed result has none, and fails the batch later. */
+function findPendingPositions(result: unknown): number[] {
+  const [results, failures] = Array.isArray(result) ? (result as unknown[]) : [];
+  if (!Array.isArray(results) || !Array.isArray(failures) || !results.includes(null)) return [];
+  const failed = new Set(failures.map((failure) => failure?.[0]));
+  return [...results.keys()].filter((position) => results[position] === null && !failed.has(position));
 }
 
 /** The cached response to a retry has no error messages, so the error then has the general text of its code. */

@@ -5,7 +5,7 @@ import type { LinkPool } from '../../links/links.js';
 export class IterationEnd {
   readonly #timers: TimerHeap;
   readonly #links: LinkPool;
-  #tasks: (() => void)[] = [];
+  readonly #tasks: (() => void)[] = [];
 
   constructor(timers: TimerHeap, links: LinkPool) {
     this.#timers = timers;
@@ -19,9 +19,8 @@ export class IterationEnd {
 
   /** Writes once per link for all lanes. A link's own write would follow one event loop iteration later. */
   readonly #run = (): void => {
-    const tasks = this.#tasks;
-    this.#tasks = [];
-    for (const task of tasks) task();
+    // A task can send a command, whose batch must not wait for another iteration.
+    while (this.#tasks.length > 0) for (const task of this.#tasks.splice(0)) task();
     for (const link of this.#links.all) link.flush();
   };
 }

@@ -6,8 +6,11 @@
 import { toOwned } from '../../../encoding/owned-bytes.js';
 import { ConcordError, type ErrorCode, type ErrorDetails } from '../../../errors.js';
 import type { TimerHeap } from '../../../platform/timer-heap.js';
+import { KEY_BATCH } from '../../../schema/batch-kinds.js';
 import { traitsOf } from '../../../schema/operations.js';
 import { COORDINATION_GROUP } from '../../../schema/routing.js';
+import { isMemberSequence, toBatchSequence } from '../../../schema/services/key-batches.js';
+import { VOID_COMMAND } from '../../../schema/services/queues/queue-batches.js';
 import { hashedPart } from '../../../schema/shards.js';
 import type { BudgetVisitor } from '../../../util/budget-visitor.js';
 import type { MessageOf } from '../../../wire/messages.js';
@@ -42,11 +45,15 @@ import { QUEUED_BYTES_MAX, QUEUED_CALLS_MAX } from './send-queue.js';
 import { buildConfirmation, UnconfirmedOutcomes } from './unconfirmed-outcomes.js';
 import { UnsequencedCommands, type UnsequencedSpec } from './unsequenced-commands.js';
 import { awaitPushes, type Wait } from './wait-verifier.js';
+import type { WriteRound } from './write-round.js';
 
 /** Maximum number of a lane's commands that can be in the cluster's wait queues. */
 const PENDING_COMMANDS_MAX = 16_384;
 /** A call with more than this time left, which is the default timeout, counts as waiting. */
 const LONG_WAIT_MS = 5000;
+
+/** Stands for an abandoned write that its batch has left waiting in the cluster, so that the wait is cancelled. */
+const CANCELLED_MEMBER: CommandSpec = { ...VOID_COMMAND, fence: '', toResult: () => null };
 
 /** A lane lives as long as the client. Its sequence numbers restart with each session. */
 export class Lane implements BatchingLane {
@@ -68,14 +75,14 @@ export class Lane implements BatchingLane {
   /** Calls whose message is held back, because the session may have expired and the message been redelivered. */
   readonly #withheldDeliveries = new Map<Call, () => void>();
 
-  constructor(group: string, session: Session, iterationEnd: IterationEnd) {
+  constructor(group: string, session: Session, iterationEnd: IterationEnd, writeRound: WriteRound) {
     this.group = group;
     this.#session = session;
     this.#links = session.queries.links;
     this.#timers = session.queries.timers;
     this.#pipeline = new CommandPipeline(group, session, (call, error) => this.#rejectCall(call, error));
     this.#unsequenced = new UnsequencedCommands(group, this.#links, this.#timers, this.#pipeline);
-    this.#batcher = new CommandBatcher(this, this.#pipeline, session, iterationEnd);
+    this.#batcher = new CommandBatcher(this, this.#pipeline, session, iterationEnd, writeRound);
     this.#unconfirmed = new UnconfirmedOutcomes(this.#timers, {
       submit: (spec, onDone) => this.submitInternal(spec, Number.POSITIVE_INFINITY, onDone),
       confirmationOf: (sequence) =>
@@ -321,7 +328,12 @@ export class Lane implements BatchingLane {
     if (outcome.session !== this.#pipeline.sessionId) return;
     const call = this.#pipeline.pendingBySequence.get(outcome.lane) ?? this.#pipeline.window.at(outcome.lane);
     if (call === undefined) {
-      if (outcome.lane < this.#pipeline.window.next) this.#unconfirmed.add(outcome.lane);
+      const { window } = this.#pipeline;
+      const sequence = isMemberSequence(outcome.lane) ? toBatchSequence(outcome.lane) : outcome.lane;
+      const unansweredBatch = window.at(sequence);
+      // The command asks for its outcome again after the batch's response, so the Raft group must keep the outcome.
+      if (unansweredBatch !== undefined) unansweredBatch.markInDoubt();
+      else if (sequence < window.next) this.#unconfirmed.add(outcome.lane);
       return;
     }
     // Ignore the delivery to an abandoned call, because the `lane.void` command in flight will requeue the message.
@@ -467,11 +479,12 @@ export class Lane implements BatchingLane {
       return;
     }
     const now_ms = this.#timers.now();
-    if (reply.kind === 'reply') {
+    // The outcome of a batch's pending command is always confirmed explicitly.
+    if (reply.kind === 'reply' && !isMemberSequence(call.sequence)) {
       this.#recordReplySize(call, reply);
-      if (isRejected || (canReturnUserData(call.operation) && !isEmptyResult(value)))
-        this.#idleConfirmation.onReply(call.sequence, now_ms);
+      if (isRejected || mayHaveUserData(call.operation, value)) this.#idleConfirmation.onReply(call.sequence, now_ms);
     }
+    if (call instanceof BatchCall && !isRejected) this.#adoptPendingMembers(call, value, link);
     this.#pipeline.recordSuccess(call, link, term);
     // Recording the success may have revealed a new leader and resent all calls, including this one. Abandon that
     // attempt, because a late rejection of it would free a sequence number that is already used. The extra attempt does
@@ -579,6 +592,21 @@ export class Lane implements BatchingLane {
     }
     if (call.isVoided) this.#pipeline.scheduleResend(call);
     this.#pipeline.recordSuccess(call, link, response.term);
+    this.#reportWait(call, link);
+  }
+
+  /** From here on, each write of a batch that waits for its key is like a pending command that was sent alone. */
+  #adoptPendingMembers(batch: BatchCall, result: unknown, link: Link): void {
+    for (const [sequence, member] of batch.takePendingMembers(result)) {
+      const call = member ?? new Call(this, CANCELLED_MEMBER, this.#timers.now(), { node: '', isInternal: true });
+      call.body = toOwned(call.body);
+      this.#pipeline.addPendingMember(call, sequence, batch);
+      if (member === undefined) this.#pipeline.voidCall(call);
+      else this.#reportWait(call, link);
+    }
+  }
+
+  #reportWait(call: Call, link: Link): void {
     call.onPending?.();
     const { onCommandWait } = this.#session;
     if (onCommandWait === undefined || traitsOf(call.operation).isHousekeeping) return;
@@ -595,7 +623,7 @@ export class Lane implements BatchingLane {
   #onFailure(call: Call, error: ConcordError, link: Link): void {
     // After a session ends, a node cannot know whether an earlier attempt ran, but the lane has tracked every attempt.
     if (!error.definite && error.code !== 'SESSION_EXPIRED') call.markInDoubt();
-    switch (retryActionFor(error.code)) {
+    switch (this.#batcher.shouldResend(call, error) ? 'again' : retryActionFor(error.code)) {
       case 'ended':
         this.#pipeline.scheduleResend(call);
         this.#session.markEnded(this.#pipeline.sessionId);
@@ -661,6 +689,12 @@ export class Lane implements BatchingLane {
     call.markDone();
     this.#timers.clear(call);
   }
+}
+
+function mayHaveUserData(operation: number, result: unknown): boolean {
+  // The results of a batch of writes are numbers, but its errors can contain values.
+  const data = operation === KEY_BATCH.operation && Array.isArray(result) ? result[1] : result;
+  return canReturnUserData(operation) && !isEmptyResult(data);
 }
 
 /** True for the result of `queue.take` or `queue.consume` on an empty queue, and for the time that `bullmq.work` returns. */

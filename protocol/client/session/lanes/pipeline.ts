@@ -182,6 +182,15 @@ export class CommandPipeline {
     if (call.sequence >= this.#nextSequenceToSend) this.#resends.add(call);
   }
 
+  /** Lets a command of a batch that has run wait in the cluster, under its own sequence number. */
+  addPendingMember(call: Call, sequence: number, batch: Call): void {
+    call.assignSequence(sequence);
+    call.markPending();
+    this.pendingBySequence.set(sequence, call);
+    // The outcome may have been pushed before the client knew of the wait, or to an earlier connection.
+    if (batch.isInDoubt || batch.sequence >= this.#nextSequenceToSend) this.#resends.add(call);
+  }
+
   /** Resends a call that has used its sequence number, so that the later calls need no resend. */
   scheduleRepeat(call: Call): void {
     this.#resends.add(call);

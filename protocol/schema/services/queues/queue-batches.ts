@@ -6,10 +6,10 @@ import { MsgpackReader } from '../../../encoding/reader.js';
 import { createScratchBuffer, MsgpackWriter } from '../../../encoding/writer.js';
 import { LIMITS } from '../../../limits.js';
 import { identifier, opaqueBytes } from '../../primitives/bounds.js';
-import { type Decoded, param, params } from '../../primitives/params.js';
+import { type Argument, type Decoded, param, params } from '../../primitives/params.js';
 import { type AccessRequirement, formatRequirement, NO_PERMISSION } from '../../primitives/permissions.js';
 import { LANE_SERVICE } from '../lanes.js';
-import { command, limit, type Operation } from '../service.js';
+import { command, limit, type Operation, type OperationSpec } from '../service.js';
 import { JOB_SERVICE } from './jobs.js';
 import { hasFollowUps } from './queue-delivery.js';
 import { DEFAULT_QUEUE } from './queue-model.js';
@@ -79,10 +79,13 @@ const limits = {
 };
 const { batch_commands_max, batch_queues_max, batch_bytes_max, batch_error_bytes_max } = limits;
 
-const BATCHED = params(
-  param('queue', identifier('queue', u32), "the position of the command's queue, counted from 0"),
+export const BATCHED_COMMAND_PARAMS = [
   param('operation', identifier('operation', u32), 'the operation number'),
   param('argument', opaqueBytes('argument', batch_bytes_max.value), 'the encoded argument'),
+] as const;
+const BATCHED = params(
+  param('queue', identifier('queue', u32), "the position of the command's queue, counted from 0"),
+  ...BATCHED_COMMAND_PARAMS,
 );
 const BATCH_ARGUMENT = params(
   param('queues', list(text(LIMITS.name_length_max), batch_queues_max.value), 'the queues of the commands'),
@@ -107,13 +110,25 @@ export type BatchFields = Decoded<typeof BATCH_ARGUMENT>;
 /** The error of one command: [position in the batch, code, message, details]. */
 export type BatchFailure = FieldValue<typeof BATCH_FAILURE>;
 
-const BATCH_OPERATION = command(195, {
-  since: 4,
-  needs: NO_PERMISSION,
-  grows: (body) =>
+/** Returns a command's declaration if a kind of batch can contain the command. */
+export type FindMember = (operation: number, body: Buffer) => Operation<unknown, unknown> | undefined;
+
+/** Declares an operation with the layout of `queue.batch`, which needs the permissions and the space of its commands. */
+export function declareBatch<L extends Argument, R>(
+  number: number,
+  findMember: FindMember,
+  spec: Omit<OperationSpec<L, R>, 'needs' | 'grows'>,
+) {
+  const grows = (body: Buffer) =>
     decodeBatch(body)
       ?.commands.map(BATCHED.toFields)
-      .some(({ operation, argument }) => findBatchable(operation, argument)?.grows(argument)) ?? true,
+      .some(({ operation, argument }) => findMember(operation, argument)?.grows(argument)) ?? true;
+  const declared = command<L, R>(number, { ...spec, needs: NO_PERMISSION, grows });
+  return { ...declared, needs: (body: Buffer) => batchAccess(body, findMember) } as typeof declared;
+}
+
+const BATCH_OPERATION = declareBatch(195, findBatchable, {
+  since: 4,
   argument: BATCH_ARGUMENT,
   result: BATCH_RESULT,
   description: `Runs several commands for the queues of one shard, in order. Each command succeeds or fails as if it had been sent alone, also if it is invalid or forbidden, or needs disk space. Waiting consumers are served after the last command. Argument: The operations are ${BATCHABLE_NAMES.map((name) => `\`${name}\``).join(', ')}; an ack must have no follow-up messages. \`lane.void\` with the argument \`[]\` is a placeholder that fails with \`VOID\`. Any other command fails with \`UNKNOWN_COMMAND\`. Result: every error in \`failures\` is definite. Its message can be empty, for example in the response to a retry.`,
@@ -125,21 +140,16 @@ export const QUEUE_BATCH_SERVICE = {
   home: 'shard',
   limits,
   metrics: {},
-  operations: {
-    'queue.batch': {
-      ...BATCH_OPERATION,
-      needs: batchAccess,
-    } as typeof BATCH_OPERATION,
-  },
+  operations: { 'queue.batch': BATCH_OPERATION },
 } as const;
 
 /** Lists each access of the commands once. The leader rejects the commands that a batch must not contain. */
-function batchAccess(body: Buffer): AccessRequirement[] {
+function batchAccess(body: Buffer, findMember: FindMember): AccessRequirement[] {
   const batch = decodeBatch(body);
   if (batch === undefined) throw new FieldError('expected the argument of a batch');
   const needs = new Map<string, AccessRequirement>();
   for (const [queue, operation, argument] of batch.commands)
-    for (const need of findBatchable(operation, argument)?.needs(argument, batch.queues[queue] ?? '') ?? [])
+    for (const need of findMember(operation, argument)?.needs(argument, batch.queues[queue] ?? '') ?? [])
       needs.set(formatRequirement(need), need);
   return [...needs.values()];
 }

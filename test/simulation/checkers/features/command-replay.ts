@@ -19,6 +19,7 @@ import {
   type ResultOf,
 } from '../../../../protocol/schema/operations.js';
 import { COORDINATION_GROUP } from '../../../../protocol/schema/routing.js';
+import { toMemberSequence } from '../../../../protocol/schema/services/key-batches.js';
 import type { Envelope } from '../../../../protocol/wire/envelope.js';
 import { InvariantViolation } from '../invariant-violation.js';
 import type { CommittedEntry } from '../log-replay.js';
@@ -85,6 +86,8 @@ export function replayCommands(
       commands.set(entryKey, decoded.envelope);
     const completed: CompletedCommand[] = [];
     const own = commands.get(entryKey);
+    for (const [member, part] of own === undefined ? [] : membersOf(own, applied.outcome))
+      if (part?.form === 'pending') commands.set(`${member.session}/${member.lane}`, member);
     // A `queue.work` acks its jobs when it runs, even if it then waits.
     if (own !== undefined && applied.outcome?.form !== 'rejection' && !completedKeys.has(`${entryKey} acks`)) {
       completedKeys.add(`${entryKey} acks`);
@@ -131,14 +134,21 @@ function toCompletedCommands(
   at: LogPoint,
 ): CompletedCommand[] {
   const whole = toCompletedCommand(envelope, outcome, at);
-  if (whole.operation !== 'queue.batch') return [whole];
-  const [queues, commands] = whole.argument;
-  const parts = commands.flatMap(([queue, operation, body], i) => {
-    const part = outcome.batch?.parts[i]?.outcome;
-    const command = { operation, name: queues[queue] ?? '', session: envelope.session, body };
-    return part?.form === 'result' ? [toCompletedCommand(command, part, at)] : [];
-  });
+  const parts = membersOf(envelope, outcome).flatMap(([command, part]) =>
+    part?.form === 'result' ? [toCompletedCommand(command, part, at)] : [],
+  );
   return [whole, ...parts];
+}
+
+/** Returns the commands of a batch that has just run, each with its outcome. */
+function membersOf(batch: Envelope, outcome: Outcome | undefined): [Envelope, Outcome | undefined][] {
+  const parts = outcome?.form === 'result' ? outcome.batch?.parts : undefined;
+  if (parts === undefined) return [];
+  const [names, commands] = decode(batch.body) as ArgumentOf<'queue.batch'>;
+  return commands.map(([name, operation, body], i) => [
+    { ...batch, lane: toMemberSequence(batch.lane, i), operation, name: names[name] ?? '', body },
+    parts[i]?.outcome,
+  ]);
 }
 
 function toCompletedCommand(

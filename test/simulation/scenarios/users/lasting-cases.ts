@@ -206,6 +206,14 @@ export const WAIT_CASES: Partial<Record<OperationName, WaitCase>> = {
   'line.write': createCacheLineCase(({ userClient, resourceName }) =>
     userClient.command('line.write', [encode(1), 0, null], keyOptions(resourceName)),
   ),
+  'line.batch': createCacheLineCase(async ({ userClient, resourceName }) => {
+    const write = () => userClient.command('line.write', [encode(1), 0, null], keyOptions(resourceName));
+    // A client's first concurrent writes are sent alone, and the next write follows its empty batch.
+    const expireOther = () => userClient.command('line.expire', [1], keyOptions(`${resourceName}:other`));
+    await Promise.all([expireOther(), expireOther()]);
+    await expireOther();
+    return Promise.all([write(), write()]);
+  }),
   'line.update': createCacheLineCase(({ userClient, resourceName }) =>
     userClient.command('line.update', [encode(1), 0], keyOptions(resourceName)),
   ),

@@ -1,7 +1,14 @@
 /** Tests that the hand-written value encoders and decoders agree with the general codec. */
 import { expect } from 'chai';
 import * as fc from 'fast-check';
-import { decodeEnqueue, decodeWait, writeInteger, writeMessage } from '../../../../node/engine/fast-codec.js';
+import {
+  decodeEnqueue,
+  decodePlainWrite,
+  decodeWait,
+  readArgument,
+  writeInteger,
+  writeMessage,
+} from '../../../../node/engine/fast-codec.js';
 import { decode, encode } from '../../../../protocol/encoding/codec.js';
 import { anyValue } from '../../../support/services/test-replica.js';
 
@@ -31,6 +38,18 @@ describe('fast-path value encoding', () => {
         expect(decodeEnqueue(encode([body]))).to.deep.equal({ body });
       }),
     );
+  });
+
+  it('decodes exactly the valid writes of a value without a condition like the general codec', () => {
+    const value = encode('v');
+    const items = [value, null, 0, -1, 2 ** 53, true, false, ['version', 1]];
+    const lists = items.flatMap((a) => items.flatMap((b) => items.map((c) => [a, b, c])));
+    const bodies = [[], [value, 0], ...lists, ...lists.flatMap((list) => items.map((d) => [...list, d]))].map(encode);
+    for (const body of [...bodies, Buffer.concat([encode([value, 0, null]), encode(0)])]) {
+      const write = readArgument('line.write', body);
+      const isPlain = write?.value && write.condition === null && write.evictable !== null;
+      expect(decodePlainWrite(body)).to.deep.equal(isPlain ? write : undefined);
+    }
   });
 
   it('either declines arbitrary input or decodes it like the general codec', async () => {

@@ -32,6 +32,7 @@ const HANDLER_LIMITED_OPERATIONS: readonly OperationName[] = [
   'queue.consume',
   'queue.work',
   'queue.batch',
+  'line.batch',
   'queue.look',
   'queue.stacks',
   'queue.listen',
