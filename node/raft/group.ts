@@ -532,8 +532,11 @@ export class RaftGroup {
 
   // Entries that await a write stay in memory, even if an older record on disk has them too (`rewriteUnapplied`).
   #evict(evictUpTo: number, cache_bytes_max?: number): void {
-    const { log, unsavedBatches } = this.#state;
-    log.evict(Math.min(evictUpTo, (unsavedBatches[0]?.first ?? Number.POSITIVE_INFINITY) - 1), cache_bytes_max);
+    const { log, unsavedBatches, applied, progress } = this.#state;
+    const savedUpTo = (unsavedBatches[0]?.first ?? Number.POSITIVE_INFINITY) - 1;
+    log.evict(Math.min(evictUpTo, savedUpTo), cache_bytes_max);
+    if (log.hasLargeBatches)
+      log.evictLarge(Math.min(applied, savedUpTo, ...progress.values().map(({ match }) => match)));
   }
 
   #beginEvent(now: number): RaftState {

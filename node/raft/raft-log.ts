@@ -10,6 +10,11 @@ import {
 import { InvariantError, invariant } from './types.js';
 
 const READ_AHEAD_BATCHES_MAX = 64;
+/**
+ * An entry batch of this size is evicted as soon as it has no expected reader. In the cache, it would outlive the young
+ * generation, and only a full garbage collection could free it. Reading it back is efficient.
+ */
+export const LARGE_BATCH_BYTES_MIN = 64 << 10;
 
 /** The point after which a log begins. Entries up to `index`, whose term is `term`, are only in a checkpoint. */
 export interface LogStart {
@@ -60,6 +65,8 @@ export class RaftLog {
   #appendedBytes = 0;
   /** Eviction has already visited the appended entry batches before this array position. */
   #evictionCursor: number;
+  /** The appended entry batches of at least `LARGE_BATCH_BYTES_MIN` that are in memory, oldest first. */
+  readonly #large = new Set<EntryBatch>();
   readonly #reloaded_bytes_max: number;
   /** Entry batches that were read back from disk for a follower or the state machine, oldest first. */
   readonly #reloaded = new Set<EntryBatch>();
@@ -176,7 +183,9 @@ export class RaftLog {
       throw new InvariantError(`cannot append entries of term ${batch.term} after an entry of term ${this.lastTerm}`);
     this.#batches.push(batch);
     this.#last = lastIndexOf(batch);
-    if (batch.bytes !== null) this.#appendedBytes += batch.size;
+    if (batch.bytes === null) return;
+    this.#appendedBytes += batch.size;
+    if (batch.size >= LARGE_BATCH_BYTES_MIN) this.#large.add(batch);
   }
 
   /** Removes the entries from `index` on. A split entry batch keeps its disk location, as replay splits it too. */
@@ -322,6 +331,19 @@ export class RaftLog {
     }
   }
 
+  get hasLargeBatches(): boolean {
+    return this.#large.size > 0;
+  }
+
+  /** Evicts the large, durable entry batches that end at or before `evictUpTo`, regardless of the memory limits. */
+  evictLarge(evictUpTo: number): void {
+    for (const batch of this.#large) {
+      if (lastIndexOf(batch) > Math.min(evictUpTo, this.#durable) || batch.location === null) return;
+      this.#subtractBytes(batch);
+      batch.bytes = null;
+    }
+  }
+
   #updateLast(): void {
     const batch = this.#batches.at(-1);
     this.#last = batch === undefined ? this.#start.index : lastIndexOf(batch);
@@ -359,6 +381,7 @@ export class RaftLog {
 
   #subtractBytes(batch: EntryBatch): void {
     if (batch.bytes === null) return;
+    this.#large.delete(batch);
     if (this.#reloaded.delete(batch)) this.#reloadedBytes -= batch.size;
     else this.#appendedBytes -= batch.size;
   }
