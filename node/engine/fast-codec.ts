@@ -1,5 +1,5 @@
 /** Fast paths for encoding and decoding every enqueue and dequeue. Tests compare them with the general codec. */
-import { decode } from '../../protocol/encoding/codec.js';
+import { decodeShared } from '../../protocol/encoding/codec.js';
 import { ignoreFieldError, MsgpackReader } from '../../protocol/encoding/reader.js';
 import { encodedBinarySize, encodedUintSize, MsgpackWriter } from '../../protocol/encoding/writer.js';
 import { type FieldsOf, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
@@ -20,7 +20,7 @@ export const FALSE_VALUE = encodeTyped(false);
 export function readArgument<N extends OperationName>(name: N, body: Buffer): FieldsOf<N> | undefined {
   const argument: Argument = OPERATIONS[name].argument;
   try {
-    return argument.toFields(argument.check(decode(body))) as FieldsOf<N>;
+    return argument.toFields(argument.check(decodeShared(body))) as FieldsOf<N>;
   } catch {
     return undefined;
   }

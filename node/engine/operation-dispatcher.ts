@@ -1,5 +1,5 @@
 /** Validates each command and read once against its operation's declaration, then calls the service's handler. */
-import { decode } from '../../protocol/encoding/codec.js';
+import { decodeShared } from '../../protocol/encoding/codec.js';
 import { FieldError } from '../../protocol/encoding/fields.js';
 import type { Operation, OperationKind } from '../../protocol/schema/services/service.js';
 import {
@@ -85,7 +85,7 @@ export class OperationDispatcher {
     if (registered.kind !== kind) return WRONG_KIND_REJECTIONS[kind];
     let fields: unknown;
     try {
-      fields = readArgument?.(request.body) ?? toFields(operation.argument.check(decode(request.body)));
+      fields = readArgument?.(request.body) ?? toFields(operation.argument.check(decodeShared(request.body)));
     } catch (error) {
       const hasSpecificCode = useSpecificCodes && error instanceof FieldError && error.code !== undefined;
       return hasSpecificCode ? rejection(error.code, error.message) : rejectMalformed(name);

@@ -134,11 +134,12 @@ export class ResponseCache {
     this.#endOffsets = wider;
   }
 
-  /** Ensures space for `size` more bytes. Compacts the buffer if it stays at most half full, and otherwise grows it. */
+  /** Ensures space for `size` more bytes. Compacts the buffer if that leaves enough of it free, or grows it. */
   #ensureCapacity(size: number): void {
     if (this.#end - this.#arenaBaseOffset + size <= this.#arena.length) return;
     const live = this.#arena.subarray(this.#start - this.#arenaBaseOffset, this.#end - this.#arenaBaseOffset);
-    const capacity = 2 * (live.length + size);
+    // A large response gets little spare capacity, because it is usually confirmed before the next one.
+    const capacity = 2 * live.length + size + Math.min(size, IDLE_BUFFER_BYTES_MAX);
     const target =
       capacity <= this.#arena.length ? this.#arena : Buffer.allocUnsafeSlow(Math.max(ARENA_BYTES_MIN, capacity));
     live.copy(target);

@@ -1,6 +1,6 @@
 /** Validates the argument of a new request against the types and bounds that its operation declares. */
 
-import { decode } from '../../protocol/encoding/codec.js';
+import { decode, decodeShared } from '../../protocol/encoding/codec.js';
 import {
   type Field,
   type FieldBound,
@@ -27,7 +27,7 @@ export function validateArgument(operationNumber: number, body: Buffer): Concord
   const { name, operation } = declared;
   let argument: unknown;
   try {
-    argument = operation.argument.check(decode(body));
+    argument = operation.argument.check(decodeShared(body));
   } catch (error) {
     return new ConcordError(fieldErrorCodeOf(error) ?? 'INVALID', `${name}: ${(error as Error).message}`);
   }

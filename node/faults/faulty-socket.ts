@@ -2,7 +2,7 @@
  * A socket on a link with injected faults. As with TCP, dropped packets never leave a gap in the stream: the data waits
  * until the link works again, or until the socket's owner gives up.
  */
-import type { Env, Socket, SocketHandlers, Timer } from '../../protocol/platform/env.js';
+import { type Env, type Socket, type SocketHandlers, type Timer, writeParts } from '../../protocol/platform/env.js';
 import { type LinkEnd, type LinkFaultInjector, type LinkFaults, NO_FAULTS } from '../network/link-fault-injector.js';
 
 /** The bytes that can wait in each direction before backpressure applies, as in the operating system's buffers. */
@@ -77,11 +77,15 @@ export class FaultySocket implements Socket {
   }
 
   write(data: Buffer): boolean {
+    return this.writeParts([data]);
+  }
+
+  writeParts(parts: readonly Buffer[]): boolean {
     if (this.#isEnded) return false;
     if (this.#faults === NO_FAULTS && this.#outgoing.length === 0 && this.#socket !== undefined)
-      this.#needsDrain = !this.#socket.write(data);
+      this.#needsDrain = !writeParts(this.#socket, parts);
     else {
-      this.#enqueue(Buffer.from(data));
+      this.#enqueue(Buffer.concat(parts));
       this.#needsDrain = this.buffered() > 0;
     }
     return !this.#needsDrain;

@@ -1,5 +1,5 @@
 /** Refuses requests that are too old for this release, or too new for a member of an earlier one. */
-import { decode } from '../../protocol/encoding/codec.js';
+import { decodeShared } from '../../protocol/encoding/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { findOperation, isRetired } from '../../protocol/schema/operations.js';
 import { outdatedMemberError } from '../network/entry-versions.js';
@@ -23,7 +23,7 @@ export function checkArgumentVersion(
   const { operation } = findOperation(number) ?? {};
   if (operation?.argumentSince === undefined || replica.findOutdatedMember(NEWEST_ENTRY_VERSION) === '')
     return undefined;
-  const since = operation.argumentSince(operation.argument.check(decode(body)));
+  const since = operation.argumentSince(operation.argument.check(decodeShared(body)));
   const outdated = since > operation.since ? replica.findOutdatedMember(since) : '';
   return outdated === '' ? undefined : outdatedMemberError(outdated, 'an option of this command');
 }

@@ -1,5 +1,5 @@
 /** Describes Raft log entries as one short, human-readable line that is safe to print. */
-import { decode } from '../../protocol/encoding/codec.js';
+import { decodeShared } from '../../protocol/encoding/codec.js';
 import { DEFAULT_QUEUE, type DeclaredOperation, findOperation } from '../../protocol/schema/operations.js';
 import type { Envelope } from '../../protocol/wire/envelope.js';
 import { decodeEntry, type InternalEntry, type ShardMove } from '../engine/log-entries.js';
@@ -141,7 +141,7 @@ function formatOperation(
   wording: Wording,
 ): string {
   try {
-    return operation[wording](decode(body), name, lane);
+    return operation[wording](decodeShared(body), name, lane);
   } catch {
     const prefix = name === '' || name === DEFAULT_QUEUE ? '' : `${name}: `;
     return `${prefix}${operationName} (malformed)`;

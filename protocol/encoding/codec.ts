@@ -11,7 +11,7 @@ import msgpack from 'msgpack-lite/lib/browser.js';
 import { ConcordError } from '../errors.js';
 import { LIMITS } from '../limits.js';
 import { MsgpackReader } from './reader.js';
-import { createScratchBuffer, MsgpackWriter } from './writer.js';
+import { createScratchBuffer, encodeBinaryHeader, MsgpackWriter } from './writer.js';
 
 /** The parts of msgpack-lite that its typings leave out. */
 interface MsgpackLiteEncoder {
@@ -60,6 +60,14 @@ export function encodeUpTo(value: unknown, bytes_max: number): Buffer {
   return Buffer.from(encodeWithMsgpackLite(firstUndefinedPath === '' ? value : stripUndefined(value)));
 }
 
+/** Encodes an array as parts that together equal its `encode`. Binary items are not copied: they must be immutable. */
+export function encodeInParts(items: readonly unknown[]): Buffer[] {
+  const parts = items.flatMap((item) =>
+    Buffer.isBuffer(item) ? [encodeBinaryHeader(item.length), item] : [encode(item)],
+  );
+  return [new MsgpackWriter(scratch).array(items.length).copy(), ...parts];
+}
+
 /** Like `encode`, but without checks. The next call overwrites the result, so copy it immediately. */
 export function encodeBorrowed(value: unknown): Buffer {
   const writer = new MsgpackWriter(scratch);
@@ -94,6 +102,14 @@ export function asBuffer(value: unknown): unknown {
  */
 export function decode(bytes: Buffer): unknown {
   return reader.decode(bytes);
+}
+
+/**
+ * Like `decode`, for immutable bytes (see `owned-bytes.ts`). A binary that nearly fills their allocation shares it, so
+ * the application must not get such a binary while the library still holds `bytes`.
+ */
+export function decodeShared(bytes: Buffer): unknown {
+  return reader.decode(bytes, true);
 }
 
 /**

@@ -3,7 +3,7 @@ import { isUtf8 } from 'node:buffer';
 import { ConcordError } from '../errors.js';
 import { LIMITS } from '../limits.js';
 import { FieldError } from './fields.js';
-import { copyToOwnMemory } from './owned-bytes.js';
+import { copyToOwnMemory, SHARED_BYTES_MIN, toOwned } from './owned-bytes.js';
 
 export type ItemKind = 'number' | 'nil' | 'flag' | 'text' | 'bytes' | 'array' | 'map' | 'other';
 
@@ -48,6 +48,7 @@ export class MsgpackReader {
   #offset = 0;
   #end = 0;
   #itemCount = 0;
+  #isInputImmutable = false;
   /** During `decodeIfPlain`: whether only `exactValue` can read the input faithfully. Otherwise undefined. */
   #needsExactValue: boolean | undefined;
 
@@ -100,7 +101,7 @@ export class MsgpackReader {
   }
 
   /** Reads an item's header and returns its length in bytes or elements; -1 if the item is of another kind. */
-  length(kind: 'text' | 'bytes' | 'array'): number {
+  length(kind: 'text' | 'bytes' | 'array' | 'map'): number {
     if (this.#offset >= this.#end) throw this.#truncatedError();
     const tag = this.#bytes[this.#offset++] as number;
     if (TAG_KINDS[tag] !== kind) return -1;
@@ -165,9 +166,13 @@ export class MsgpackReader {
     return view;
   }
 
-  /** Decodes exactly one untrusted value within the protocol's limits. @throws ConcordError BAD_MESSAGE */
-  decode(bytes: Buffer): unknown {
+  /**
+   * Decodes exactly one untrusted value within the protocol's limits. If `bytes` are immutable, a binary that nearly
+   * fills their allocation is not copied. @throws ConcordError BAD_MESSAGE
+   */
+  decode(bytes: Buffer, isImmutable = false): unknown {
     this.open(bytes);
+    this.#isInputImmutable = isImmutable;
     this.#itemCount = 0;
     const value = this.#decodeValue(0, false);
     if (this.#offset < this.#end) this.#throwBadMessage(`${this.#end - this.#offset} unexpected bytes after the value`);
@@ -267,7 +272,9 @@ export class MsgpackReader {
     if (kind === 'map') return this.#decodeMap(length, depth + 1);
     if (length > this.#end - this.#offset)
       this.#throwBadMessage(`a declared length of ${length} bytes exceeds the input`);
-    return kind === 'text' ? this.#readText(length) : copyToOwnMemory(this.#bytes, this.skip(length), this.#offset);
+    if (kind === 'text') return this.#readText(length);
+    if (this.#isInputImmutable && length >= SHARED_BYTES_MIN) return toOwned(this.#readView(length));
+    return copyToOwnMemory(this.#bytes, this.skip(length), this.#offset);
   }
 
   /** Handles an item at `start` that only `exactValue` can read. */

@@ -1,13 +1,14 @@
 /** The MessagePack writer. It encodes each item to the same bytes as msgpack-lite. */
 import { ConcordError } from '../errors.js';
 import { LIMITS } from '../limits.js';
+import { slackBytesMax } from './owned-bytes.js';
 
 /** The maximum size of an item without its text, bytes or elements: a tag and a float64. */
 export const ITEM_HEADER_BYTES_MAX = 9;
 /** Up to this many bytes, a loop copies faster than a native call. */
 const LOOP_COPY_BYTES_MAX = 24;
-/** Extra space after the buffer has grown, for the small items that follow a large one. */
-const HEADROOM_BYTES = 256;
+/** The least extra space after the buffer has grown, for the small items that follow a large one. */
+const HEADROOM_BYTES_MIN = 256;
 const FIXSTR_MAX = 31;
 const TIMESTAMP_TYPE = 0xff;
 
@@ -25,6 +26,10 @@ export function encodedUintSize(value: number): number {
 /** The encoded size of a binary, including its header. */
 export function encodedBinarySize({ length }: Uint8Array): number {
   return length + (length < 0xff ? 2 : length < 0x1_0000 ? 3 : 5);
+}
+
+export function encodeBinaryHeader(length: number): Buffer {
+  return new MsgpackWriter(Buffer.allocUnsafe(ITEM_HEADER_BYTES_MAX)).bytesHeader(length).view();
 }
 
 /** Writes one value into the caller's buffer. If that buffer is too small, the writer continues in a larger copy. */
@@ -54,7 +59,7 @@ export class MsgpackWriter {
 
   /** Returns the written bytes in memory that is not shared with the caller's buffer. */
   copy(): Buffer {
-    if (this.#ownsBuffer && this.#buffer.length - this.#offset <= HEADROOM_BYTES) return this.view();
+    if (this.#ownsBuffer && this.#buffer.length - this.#offset <= headroomFor(this.#offset)) return this.view();
     return copyBytes(this.#buffer, 0, this.#offset);
   }
 
@@ -227,12 +232,21 @@ export class MsgpackWriter {
       const advice = 'store large data as a file, and pass its path';
       throw new ConcordError('TOO_BIG', `cannot store a value of more than ${this.#bytes_max >> 20} MiB: ${advice}`);
     }
-    const larger = Buffer.allocUnsafeSlow(Math.max(this.#offset + bytes + HEADROOM_BYTES, 2 * this.#offset));
+    const needed = this.#offset + bytes;
+    const larger = Buffer.allocUnsafeSlow(Math.max(needed + headroomFor(needed), 2 * this.#offset));
     this.#buffer.copy(larger, 0, 0, this.#offset);
     this.#buffer = larger;
     this.#ownsBuffer = true;
     return larger;
   }
+}
+
+function headroomFor(length: number): number {
+  return Math.max(HEADROOM_BYTES_MIN, slackBytesMax(length));
+}
+
+export function totalLength(parts: readonly Buffer[]): number {
+  return parts.reduce((sum, { length }) => sum + length, 0);
 }
 
 export function copyBytes(bytes: Buffer, start: number, end: number): Buffer {

@@ -1,5 +1,5 @@
 /** A socket that can be used before its connection is open. Writes and other calls are buffered until then. */
-import type { Socket } from './env.js';
+import { type Socket, writeParts } from './env.js';
 
 export class DeferredSocket implements Socket {
   readonly remote: string;
@@ -34,8 +34,12 @@ export class DeferredSocket implements Socket {
   }
 
   write(data: Buffer): boolean {
-    if (this.#socket !== null) return this.#socket.write(data);
-    this.#pendingWrites.push(data);
+    return this.writeParts([data]);
+  }
+
+  writeParts(parts: readonly Buffer[]): boolean {
+    if (this.#socket !== null) return writeParts(this.#socket, parts);
+    this.#pendingWrites.push(...parts);
     return false;
   }
 

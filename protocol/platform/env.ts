@@ -58,6 +58,8 @@ export interface Socket {
   ended?(): boolean;
   /** Queues bytes. If it returns false, wait for `drain`. The caller must not modify `data` until `buffered` is 0. */
   write(data: Buffer): boolean;
+  /** Like one `write` of the joined parts. Absent if the socket cannot send them without a copy. */
+  writeParts?(parts: readonly Buffer[]): boolean;
   /** Stops `data` events until `resume`, which applies backpressure to the other end. */
   pause(): void;
   resume(): void;
@@ -67,6 +69,11 @@ export interface Socket {
   destroy(): void;
   /** Lets the process exit while the socket is open. Absent if the socket does not keep a process alive. */
   unref?(): void;
+}
+
+export function writeParts(socket: Socket, parts: readonly Buffer[]): boolean {
+  if (parts.length === 1) return socket.write(parts[0] as Buffer);
+  return socket.writeParts?.(parts) ?? socket.write(Buffer.concat(parts));
 }
 
 export interface Listener {

@@ -206,6 +206,14 @@ export function wrapSocket(socket: net.Socket, remote: string): Socket {
     buffered: () => socket.writableLength,
     ended: () => !socket.writable,
     write: (data) => socket.write(data),
+    writeParts(parts) {
+      // One system call sends all parts, so that a short header does not wake the receiver by itself.
+      socket.cork();
+      for (const part of parts) socket.write(part);
+      socket.uncork();
+      // A large corked write always asks for a drain event, which follows even if nothing was buffered.
+      return !socket.writableNeedDrain;
+    },
     pause() {
       socket.pause();
     },

@@ -8,7 +8,7 @@ import { clipText } from '../encoding/fields.js';
 import { ConcordError, type ErrorCode, type ErrorDetails } from '../errors.js';
 import { LIMITS } from '../limits.js';
 import { startDeadline } from '../platform/deadline.js';
-import type { Env, Scheduler, Socket, SocketHandlers, Timer } from '../platform/env.js';
+import { type Env, type Scheduler, type Socket, type SocketHandlers, type Timer, writeParts } from '../platform/env.js';
 import {
   type CertificateProblem,
   classifySocketError,
@@ -17,7 +17,7 @@ import {
 } from './failure-cause.js';
 import { FrameDecoder, FrameWriter } from './frame.js';
 import { errorFromRefused, isAllowedAfterHello, parseHello, parseWelcome } from './handshake.js';
-import { addMessage, decodeInPlace, decodeMessage } from './message-codec.js';
+import { addMessage, decodeInPlace, decodeMessage, type OutgoingMessage } from './message-codec.js';
 import type { MessageName, MessageOf, SenderRole, WireMessage } from './messages.js';
 
 /** Interval of unsolicited pongs, which show liveness while a ping is stuck behind a large frame or paused reads. */
@@ -295,10 +295,11 @@ export class Connection {
   }
 
   /**
-   * Queues a message for the next flush. Returns false and sends nothing if the connection is not open.
+   * Queues a message for the next flush. Returns false and sends nothing if the connection is not open. The message's
+   * Buffers must be immutable (see `encoding/owned-bytes.ts`).
    * @throws ConcordError FRAME_TOO_BIG, or INVALID if an untyped field cannot be encoded; nothing is sent
    */
-  send(message: WireMessage): boolean {
+  send(message: OutgoingMessage): boolean {
     if (this.#state !== 'open') return false;
     this.#enqueue(message);
     return true;
@@ -314,8 +315,7 @@ export class Connection {
     this.#writeCount++;
     this.#traffic.sentBytes += bytes;
     this.#sharedTraffic.sentBytes += bytes;
-    let isDrained = true;
-    for (const part of parts) if (!socket.write(part)) isDrained = false;
+    const isDrained = writeParts(socket, parts);
     const bufferedBytes = socket.buffered();
     if (bufferedBytes === 0) this.#writer.reuse();
     if (bufferedBytes > LIMITS.outgoing_bytes_max) this.#disconnectSlowReader();
@@ -510,7 +510,7 @@ export class Connection {
     this.#timeoutTimer?.cancel();
   }
 
-  #enqueue(message: WireMessage): void {
+  #enqueue(message: OutgoingMessage): void {
     addMessage(this.#writer, message);
     this.#traffic.sentFrames++;
     this.#sharedTraffic.sentFrames++;

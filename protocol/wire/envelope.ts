@@ -5,7 +5,7 @@
  */
 import { bytes as bytesField, FieldError, text, u32, u53 } from '../encoding/fields.js';
 import { MsgpackReader } from '../encoding/reader.js';
-import { ITEM_HEADER_BYTES_MAX, MsgpackWriter } from '../encoding/writer.js';
+import { ITEM_HEADER_BYTES_MAX, MsgpackWriter, totalLength } from '../encoding/writer.js';
 import { LIMITS } from '../limits.js';
 
 export const ENVELOPE_VERSION = 1;
@@ -47,11 +47,19 @@ export const ENVELOPE_FIELDS = {
 
 /** @throws FieldError naming the field that is out of bounds */
 export function encodeEnvelope(envelope: Envelope): Buffer {
+  return writeHead(envelope, envelope.body.length).bytes(envelope.body).view();
+}
+
+/** Like `encodeEnvelope`, for the body that consists of `bodyParts`. The result contains them without a copy. */
+export function encodeEnvelopeInParts(envelope: Envelope, bodyParts: readonly Buffer[]): Buffer[] {
+  return [writeHead(envelope, 0).bytesHeader(totalLength(bodyParts)).view(), ...bodyParts];
+}
+
+/** Writes the fields before the body, into a buffer that has space for its header and `bodyBytes` more. */
+function writeHead(envelope: Envelope, bodyBytes: number): MsgpackWriter {
   checkEnvelope(envelope);
   const textLength = envelope.group.length + envelope.name.length + envelope.fence.length + envelope.principal.length;
-  const writer = new MsgpackWriter(
-    Buffer.allocUnsafe(ITEM_COUNT * ITEM_HEADER_BYTES_MAX + 3 * textLength + envelope.body.length),
-  );
+  const writer = new MsgpackWriter(Buffer.allocUnsafe(ITEM_COUNT * ITEM_HEADER_BYTES_MAX + 3 * textLength + bodyBytes));
   writer
     .array(ITEM_COUNT)
     .uint(ENVELOPE_VERSION)
@@ -59,14 +67,12 @@ export function encodeEnvelope(envelope: Envelope): Buffer {
     .uint(envelope.session)
     .uint(envelope.lane)
     .uint(envelope.confirmed);
-  writer
+  return writer
     .uint(envelope.deadline_ms)
     .text(envelope.name)
     .text(envelope.fence)
     .text(envelope.principal)
-    .uint(envelope.operation)
-    .bytes(envelope.body);
-  return writer.view();
+    .uint(envelope.operation);
 }
 
 /** Accepts non-minimal MessagePack numbers and lengths. The body shares memory with `bytes`. @throws FieldError */

@@ -1,6 +1,7 @@
 /** Decodes and writes frames. A frame is a big-endian u32 length, followed by a body of that many bytes. */
 
-import { copyBytes } from '../encoding/writer.js';
+import { SHARED_BYTES_MIN } from '../encoding/owned-bytes.js';
+import { copyBytes, totalLength } from '../encoding/writer.js';
 import { ConcordError } from '../errors.js';
 import { LIMITS } from '../limits.js';
 
@@ -8,9 +9,6 @@ export const FRAME_HEADER_BYTES = 4;
 
 /** The initial buffer size for a fragmented frame body, so that a large declared length costs little memory. */
 export const INITIAL_BODY_BUFFER_BYTES = 65_536;
-
-/** Shorter payloads are copied, because that is faster than a separate socket write. */
-const ZERO_COPY_BYTES_MIN = 32_768;
 
 /** The minimum and maximum initial capacity of a writer's buffer for one flush. */
 const INITIAL_CAPACITY_BYTES_MIN = 512;
@@ -22,6 +20,9 @@ const POOLED_BUFFERS_MAX = 8;
 
 /** Large flush buffers, reused because allocation is slow, and shared so that idle connections hold no memory. */
 const bufferPool: Buffer[] = [];
+
+/** An initial body buffer that a large frame has outgrown, for the next large frame of any connection. */
+let spareBodyBuffer: Buffer | null = null;
 
 /** Reads a frame body in `chunk` without retaining that memory. Returns false if it needs a copy of the body. */
 export type InPlaceReader = (chunk: Buffer, start: number, end: number) => boolean;
@@ -110,9 +111,11 @@ export class FrameDecoder {
     const filled = this.#receivedBodyBytes + end - start;
     if (this.#body === null || filled > this.#body.length) {
       // Past 64 KiB, allocate the full declared length, because growing in steps would copy the body repeatedly.
-      const capacity = filled > INITIAL_BODY_BUFFER_BYTES ? this.#declaredBodyBytes : INITIAL_BODY_BUFFER_BYTES;
-      const larger = Buffer.allocUnsafe(Math.min(this.#declaredBodyBytes, capacity));
+      const isFinal = filled > INITIAL_BODY_BUFFER_BYTES || this.#declaredBodyBytes <= INITIAL_BODY_BUFFER_BYTES;
+      const larger = isFinal ? Buffer.allocUnsafe(this.#declaredBodyBytes) : takeInitialBodyBuffer();
       this.#body?.copy(larger, 0, 0, this.#receivedBodyBytes);
+      // No reader has seen the previous buffer, because it never held a whole body.
+      if (this.#body?.length === INITIAL_BODY_BUFFER_BYTES) spareBodyBuffer = this.#body;
       this.#body = larger;
     }
     chunk.copy(this.#body, this.#receivedBodyBytes, start, end);
@@ -125,6 +128,12 @@ export class FrameDecoder {
     this.#body = null;
     this.#receivedBodyBytes = 0;
   }
+}
+
+function takeInitialBodyBuffer(): Buffer {
+  const buffer = spareBodyBuffer ?? Buffer.allocUnsafeSlow(INITIAL_BODY_BUFFER_BYTES);
+  spareBodyBuffer = null;
+  return buffer;
 }
 
 /** Coalesces frames into one buffer for a single write. Large payloads are not copied, but become separate parts. */
@@ -170,25 +179,16 @@ export class FrameWriter {
     this.#usedBytes = end;
   }
 
-  /** Adds a three-part frame. A long `middle` is not copied: do not modify it. @throws ConcordError FRAME_TOO_BIG */
-  addZeroCopy(before: Buffer, middle: Buffer, after: Buffer): void {
-    const length = before.length + middle.length + after.length;
+  /**
+   * Like `end`, for a body that continues with `parts`. Long parts are not copied, so they must be immutable (see
+   * `owned-bytes.ts`).
+   */
+  endWith(end: number, parts: readonly Buffer[]): void {
+    const length = end - this.position + totalLength(parts);
     checkLength(length);
-    if (middle.length < ZERO_COPY_BYTES_MIN) {
-      const target = this.begin(length);
-      let end = this.position;
-      for (const part of [before, middle, after]) end += part.copy(target, end);
-      this.end(end);
-      return;
-    }
-    const target = this.#reserve(FRAME_HEADER_BYTES + before.length);
-    const end = this.position + before.copy(target, this.position);
-    writeHeader(target, this.#usedBytes, length);
-    this.#parts.push(target.subarray(0, end), middle);
-    this.#partBytes += end + middle.length;
-    this.#buffer = null;
-    this.#usedBytes = 0;
-    if (after.length > 0) this.#usedBytes = after.copy(this.#reserve(after.length));
+    writeHeader(this.#buffer as Buffer, this.#usedBytes, length);
+    this.#usedBytes = end;
+    for (const part of parts) this.#append(part);
   }
 
   /** Removes and returns the pending bytes as a list of buffers, which stay unchanged until `reuse`. */
@@ -215,6 +215,20 @@ export class FrameWriter {
   take(): Buffer | null {
     const [first = null, ...others] = this.takeParts();
     return first === null || others.length === 0 ? first : Buffer.concat([first, ...others]);
+  }
+
+  #append(bytes: Buffer): void {
+    if (bytes.length < SHARED_BYTES_MIN) {
+      this.#usedBytes += bytes.copy(this.#reserve(bytes.length), this.#usedBytes);
+      return;
+    }
+    if (this.#buffer !== null && this.#usedBytes > 0) this.#parts.push(this.#buffer.subarray(0, this.#usedBytes));
+    this.#parts.push(bytes);
+    this.#partBytes += this.#usedBytes + bytes.length;
+    this.#buffer = null;
+    this.#usedBytes = 0;
+    // Often only the header of the next large frame follows.
+    this.#initialCapacity = INITIAL_CAPACITY_BYTES_MIN;
   }
 
   #takeBuffer(): Buffer | null {

@@ -3,10 +3,11 @@
  * written and read field by field, which is several times faster than `messageToArray` and `messageFromArray`. Tests
  * check that both paths give the same bytes and fields.
  */
-import { checkEncodable, decode, encodeBorrowed } from '../encoding/codec.js';
+import { checkEncodable, decodeShared, encodeBorrowed } from '../encoding/codec.js';
 import { any } from '../encoding/fields.js';
+import { SHARED_BYTES_MIN } from '../encoding/owned-bytes.js';
 import { ignoreFieldError, MsgpackReader } from '../encoding/reader.js';
-import { ITEM_HEADER_BYTES_MAX, MsgpackWriter } from '../encoding/writer.js';
+import { encodeBinaryHeader, ITEM_HEADER_BYTES_MAX, MsgpackWriter, totalLength } from '../encoding/writer.js';
 import { ConcordError } from '../errors.js';
 import { LIMITS } from '../limits.js';
 import { FILE_SERVICE, HASH_BYTES, HASH_FIELD } from '../schema/services/files.js';
@@ -22,7 +23,10 @@ import {
 
 /** An upper bound on the total size of a message's numbers, flags and item headers. */
 const MESSAGE_OVERHEAD_BYTES_MAX = 64;
-const EMPTY_BUFFER = Buffer.alloc(0);
+
+/** A message to send. The receiver of `command_in_parts` gets a `command` whose envelope is the joined parts. */
+export type OutgoingMessage =
+  WireMessage | { readonly kind: 'command_in_parts'; readonly correlation: number; readonly parts: readonly Buffer[] };
 
 /** The start of a message's MessagePack array: its length (`items`) and its first element (`number`). */
 interface MessageHeader {
@@ -55,24 +59,67 @@ const MESSAGES_WITH_ANY_FIELD: ReadonlySet<string> = new Set(
     .map(([name]) => name),
 );
 
-/** Adds a message to `frames`. @throws ConcordError INVALID or FRAME_TOO_BIG, and nothing is added */
-export function addMessage(frames: FrameWriter, message: WireMessage): void {
-  if (message.kind === 'chunk_write') {
-    const { correlation, hash, data, spread } = message;
-    const prefix = beginZeroCopyPrefix(CHUNK_WRITE, hash.length).uint(correlation).bytes(hash).bytesHeader(data.length);
-    frames.addZeroCopy(prefix.view(), data, encodeBorrowed(spread));
-  } else if (message.kind === 'answer' && Buffer.isBuffer(message.value)) {
-    const prefix = beginZeroCopyPrefix(ANSWER, 0).uint(message.correlation).bytesHeader(message.value.length);
-    frames.addZeroCopy(prefix.view(), message.value, EMPTY_BUFFER);
-  } else if (message.kind === 'answer' && isWholeChunk(message.value)) {
-    const [, , data] = message.value;
-    const prefix = beginZeroCopyPrefix(ANSWER, 0).uint(message.correlation).encoded(WHOLE_CHUNK_START);
-    frames.addZeroCopy(prefix.bytesHeader(data.length).view(), data, EMPTY_BUFFER);
-  } else {
-    const writer = writeInPlace(frames, message);
-    if (writer === undefined) frames.add(encodeMessage(message));
-    else frames.end(writer.position);
+/**
+ * Adds a message to `frames`. Its long binaries are not copied, so they must be immutable (see `owned-bytes.ts`).
+ * @throws ConcordError INVALID or FRAME_TOO_BIG, and nothing is added
+ */
+export function addMessage(frames: FrameWriter, message: OutgoingMessage): void {
+  switch (message.kind) {
+    case 'command_in_parts': {
+      const writer = beginFrame(frames, COMMAND, 0).uint(message.correlation);
+      frames.endWith(writer.bytesHeader(totalLength(message.parts)).position, message.parts);
+      return;
+    }
+    case 'command': {
+      const { correlation, envelope } = message;
+      endFrame(frames, beginFrame(frames, COMMAND, copiedLength(envelope)).uint(correlation), envelope);
+      return;
+    }
+    case 'read': {
+      const { correlation, deadline_ms, group, name, fence, operation, body } = message;
+      const writer = beginFrame(frames, READ, 3 * (group.length + name.length + fence.length) + copiedLength(body));
+      writer.uint(correlation).uint(deadline_ms).text(group).text(name).text(fence).uint(operation);
+      endFrame(frames, writer, body);
+      return;
+    }
+    case 'reply': {
+      const { correlation, group, term, index, ok, result } = message;
+      const writer = beginFrame(frames, REPLY, 3 * group.length + copiedLength(result));
+      endFrame(frames, writer.uint(correlation).text(group).uint(term).uint(index).flag(ok), result);
+      return;
+    }
+    case 'cache_read': {
+      const { correlation, deadline_ms, key, flags } = message;
+      const writer = beginFrame(frames, CACHE_READ, 3 * key.length);
+      frames.end(writer.uint(correlation).uint(deadline_ms).text(key).uint(flags).position);
+      return;
+    }
+    case 'append':
+      addAppend(frames, message);
+      return;
+    case 'append_reply': {
+      const { group, term, rejected, match, hintIndex, hintTerm, repairing } = message;
+      const writer = beginFrame(frames, APPEND_REPLY, 3 * group.length);
+      writer.text(group).uint(term).flag(rejected).uint(match).uint(hintIndex).uint(hintTerm).flag(repairing);
+      frames.end(writer.position);
+      return;
+    }
+    case 'chunk_write': {
+      const { correlation, hash, data, spread } = message;
+      const writer = beginFrame(frames, CHUNK_WRITE, hash.length).uint(correlation).bytes(hash);
+      frames.endWith(writer.bytesHeader(data.length).position, [data, encodeBorrowed(spread)]);
+      return;
+    }
+    case 'answer': {
+      const { correlation, value } = message;
+      const data = isWholeChunk(value) ? value[2] : value;
+      if (!Buffer.isBuffer(data)) break;
+      const writer = beginFrame(frames, ANSWER, copiedLength(data)).uint(correlation);
+      endFrame(frames, data === value ? writer : writer.encoded(WHOLE_CHUNK_START), data);
+      return;
+    }
   }
+  frames.add(encodeMessage(message));
 }
 
 function isWholeChunk(value: unknown): value is [null, 0, Buffer] {
@@ -80,43 +127,28 @@ function isWholeChunk(value: unknown): value is [null, 0, Buffer] {
   return value[0] === null && value[1] === 0 && Buffer.isBuffer(value[2]);
 }
 
-/** Writes a frequent message directly into the buffer of `frames`. Returns undefined for any other message. */
-function writeInPlace(frames: FrameWriter, message: WireMessage): MsgpackWriter | undefined {
-  switch (message.kind) {
-    case 'command':
-      return beginFrame(frames, COMMAND, message.envelope.length).uint(message.correlation).bytes(message.envelope);
-    case 'read': {
-      const { correlation, deadline_ms, group, name, fence, operation, body } = message;
-      const writer = beginFrame(frames, READ, 3 * (group.length + name.length + fence.length) + body.length);
-      return writer.uint(correlation).uint(deadline_ms).text(group).text(name).text(fence).uint(operation).bytes(body);
-    }
-    case 'reply': {
-      const { correlation, group, term, index, ok, result } = message;
-      const writer = beginFrame(frames, REPLY, 3 * group.length + result.length);
-      return writer.uint(correlation).text(group).uint(term).uint(index).flag(ok).bytes(result);
-    }
-    case 'cache_read': {
-      const { correlation, deadline_ms, key, flags } = message;
-      const writer = beginFrame(frames, CACHE_READ, 3 * key.length);
-      return writer.uint(correlation).uint(deadline_ms).text(key).uint(flags);
-    }
-    case 'append': {
-      const { group, term, previousIndex, previousTerm, commit, runs } = message;
-      let payload_max = 3 * group.length;
-      for (const batch of runs) payload_max += ITEM_HEADER_BYTES_MAX + batch.length;
-      const writer = beginFrame(frames, APPEND, payload_max);
-      writer.text(group).uint(term).uint(previousIndex).uint(previousTerm).uint(commit).array(runs.length);
-      for (const batch of runs) writer.bytes(batch);
-      return writer;
-    }
-    case 'append_reply': {
-      const { group, term, rejected, match, hintIndex, hintTerm, repairing } = message;
-      const writer = beginFrame(frames, APPEND_REPLY, 3 * group.length);
-      return writer.text(group).uint(term).flag(rejected).uint(match).uint(hintIndex).uint(hintTerm).flag(repairing);
-    }
-    default:
-      return undefined;
-  }
+function addAppend(frames: FrameWriter, message: MessageOf<'append'>): void {
+  const { group, term, previousIndex, previousTerm, commit, runs } = message;
+  let payload_max = 3 * group.length;
+  for (const batch of runs) payload_max += ITEM_HEADER_BYTES_MAX + copiedLength(batch);
+  const writer = beginFrame(frames, APPEND, payload_max);
+  writer.text(group).uint(term).uint(previousIndex).uint(previousTerm).uint(commit).array(runs.length);
+  const rest: Buffer[] = [];
+  for (const batch of runs)
+    if (rest.length === 0 && batch.length < SHARED_BYTES_MIN) writer.bytes(batch);
+    else rest.push(encodeBinaryHeader(batch.length), batch);
+  frames.endWith(writer.position, rest);
+}
+
+/** The space that `endFrame` needs for a binary in the frame's buffer. */
+function copiedLength({ length }: Buffer): number {
+  return length < SHARED_BYTES_MIN ? length : 0;
+}
+
+/** Ends a frame whose last field is the binary `last`. */
+function endFrame(frames: FrameWriter, writer: MsgpackWriter, last: Buffer): void {
+  if (last.length < SHARED_BYTES_MIN) frames.end(writer.bytes(last).position);
+  else frames.endWith(writer.bytesHeader(last.length).position, [last]);
 }
 
 /** `payload_max` must cover all strings and binaries, or the writer would continue outside the frame's buffer. */
@@ -124,11 +156,6 @@ function beginFrame(frames: FrameWriter, { items, number }: MessageHeader, paylo
   return new MsgpackWriter(frames.begin(MESSAGE_OVERHEAD_BYTES_MAX + payload_max), frames.position)
     .array(items)
     .uint(number);
-}
-
-/** Begins the part of a message that precedes a large binary, which is not copied. */
-function beginZeroCopyPrefix({ items, number }: MessageHeader, payload_max: number): MsgpackWriter {
-  return new MsgpackWriter(Buffer.allocUnsafe(MESSAGE_OVERHEAD_BYTES_MAX + payload_max)).array(items).uint(number);
 }
 
 /** The result is valid only until the next call of any encoder, so copy it immediately. @throws ConcordError INVALID */
@@ -153,12 +180,12 @@ export function checkAdminMessage(message: MessageOf<'admin'>): void {
 }
 
 /**
- * Decodes a frame's body. Only the Buffers in a command, reply, append or chunk share memory with `body`: copy a small
- * part before retaining it for long.
+ * Decodes a frame's body, which must be immutable. The Buffers in a command, reply, append or chunk are slices of
+ * `body`, so pass them to `toOwned` before retaining them for long.
  * @throws ConcordError BAD_MESSAGE, FieldError
  */
 export function decodeMessage(body: Buffer): WireMessage {
-  return decodeFast(body) ?? messageFromArray(decode(body));
+  return decodeFast(body) ?? messageFromArray(decodeShared(body));
 }
 
 /** Returns undefined for malformed or infrequent messages. Copies a `read`'s argument, because reads have to wait. */

@@ -6,6 +6,7 @@ import type { Env } from '../../platform/env.js';
 import { CallbackTimer, type TimerHeap } from '../../platform/timer-heap.js';
 import type { BudgetVisitor } from '../../util/budget-visitor.js';
 import { type CloseReason, type Connection, type ConnectionHandlers, dial } from '../../wire/connection.js';
+import type { OutgoingMessage } from '../../wire/message-codec.js';
 import type { MessageOf, WireMessage } from '../../wire/messages.js';
 import { Dialer, type DialOwner, type DialRoute } from './dialer.js';
 import { DirectPathMonitor } from './direct-path-monitor.js';
@@ -302,7 +303,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   }
 
   /** Queues a message for the next flush. Does nothing if the link is not up. `bytes` is as passed to `admit`. */
-  send(message: WireMessage, bytes = 0): void {
+  send(message: OutgoingMessage, bytes = 0): void {
     if (this.#connection?.send(message) && 'correlation' in message) this.#gate?.onSent(message.correlation, bytes);
   }
 

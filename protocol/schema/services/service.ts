@@ -2,7 +2,7 @@
  * The types for declaring a service: its operations, limits and metrics. The operation and metric registries, request
  * routing, the output of `log` and the tables in docs/reference.md are derived from these declarations.
  */
-import { decode } from '../../encoding/codec.js';
+import { decodeShared } from '../../encoding/codec.js';
 import type { Field, FieldValue } from '../../encoding/fields.js';
 import { hasNewerPart, versionOfValue } from '../primitives/field-versions.js';
 import type { MetricDeclaration, MetricKind } from '../primitives/metric.js';
@@ -184,10 +184,10 @@ function createOperation<L extends Argument, R>(
     kind,
     grows: typeof grows === 'function' ? grows : () => grows,
     needs(body, name) {
-      if (typeof needs === 'function') return needs(toFields(argument.check(decode(body))), name);
+      if (typeof needs === 'function') return needs(toFields(argument.check(decodeShared(body))), name);
       if (!('fromName' in needs)) return needs;
       try {
-        return [needs.fromArgument?.(toFields(argument.check(decode(body))), name) ?? needs.fromName(name)];
+        return [needs.fromArgument?.(toFields(argument.check(decodeShared(body))), name) ?? needs.fromName(name)];
       } catch {
         // A user with this access gets the error that describes the invalid argument.
         return [needs.fromName(name)];

@@ -137,6 +137,10 @@ class SimulatedSocket implements Socket {
     return this.#ended || this.destroyed || this.isClosed;
   }
 
+  writeParts(parts: readonly Buffer[]): boolean {
+    return this.write(Buffer.concat(parts));
+  }
+
   write(data: Buffer): boolean {
     if (this.ended()) return false;
     const to = this.peer?.process?.name ?? '';

@@ -1,11 +1,12 @@
 /** Tracks one command from the application's call to the response: the request, its progress and its promise. */
 
 import { decode, encode } from '../../../encoding/codec.js';
+import { SHARED_BYTES_MIN } from '../../../encoding/owned-bytes.js';
 import { ConcordError, type ErrorCode } from '../../../errors.js';
 import { type HeapTimer, UNSET_SLOT } from '../../../platform/timer-heap.js';
 import { findOperation, OPERATIONS, traitsOf } from '../../../schema/operations.js';
 import type { TraceHop } from '../../../schema/trace-data.js';
-import { encodeEnvelope } from '../../../wire/envelope.js';
+import { encodeEnvelope, encodeEnvelopeInParts } from '../../../wire/envelope.js';
 import type { Link, LinkRequest, NodeResponse } from '../../links/link.js';
 import { onAbort } from '../abort.js';
 import type { CallResponse } from '../types.js';
@@ -92,6 +93,8 @@ export interface CommandSpec extends CommandPolicy {
   /** The queue, lock or key that the command applies to, or '' for none. */
   readonly name: string;
   readonly body: Buffer;
+  /** The encoded argument in parts, which saves copying a large one. `body` is then that part, and only gives the size. */
+  readonly bodyParts?: readonly Buffer[] | undefined;
   /** Re-encodes `body` for each attempt, to update the remaining times in it. The length must stay about the same. */
   readonly encodeBodyAt?: ((now_ms: number) => Buffer) | undefined;
   /** The fencing token as `lock:token`, or '' if the command is not fenced. */
@@ -170,6 +173,7 @@ export class Call extends CallProgress implements HeapTimer, LinkRequest {
   isSettled = false;
 
   readonly #owner: CallOwner;
+  #bodyParts: CommandSpec['bodyParts'];
   #encodeBodyAt: CommandSpec['encodeBodyAt'];
   #onReceipt: ((response: CallResponse) => void) | undefined;
   #toResult: ((response: CallResponse) => unknown) | undefined;
@@ -186,6 +190,7 @@ export class Call extends CallProgress implements HeapTimer, LinkRequest {
     this.operation = spec.operation;
     this.name = spec.name;
     this.body = spec.body;
+    this.#bodyParts = spec.bodyParts;
     this.#encodeBodyAt = spec.encodeBodyAt;
     this.fence = spec.fence;
     this.#onReceipt = spec.onReceipt;
@@ -250,6 +255,7 @@ export class Call extends CallProgress implements HeapTimer, LinkRequest {
   finish(): void {
     this.markDone();
     this.body = EMPTY_BODY;
+    this.#bodyParts = undefined;
     this.#encodeBodyAt = undefined;
     this.#onReceipt = undefined;
     this.#toResult = undefined;
@@ -317,8 +323,14 @@ export class Call extends CallProgress implements HeapTimer, LinkRequest {
   }
 
   /** Encodes one attempt. The remaining time and the confirmed sequence number differ between attempts. */
-  encodeAttempt(group: string, session: number, confirmed: number, now_ms: number, principal: string): Buffer {
-    return encodeEnvelope({
+  encodeAttempt(
+    group: string,
+    session: number,
+    confirmed: number,
+    now_ms: number,
+    principal: string,
+  ): Buffer | Buffer[] {
+    const envelope = {
       group,
       session,
       lane: this.sequence,
@@ -329,7 +341,9 @@ export class Call extends CallProgress implements HeapTimer, LinkRequest {
       principal,
       operation: this.operation,
       body: this.#encodeBodyAt?.(now_ms) ?? this.body,
-    });
+    };
+    const bodyParts = this.#bodyParts ?? (envelope.body.length >= SHARED_BYTES_MIN ? [envelope.body] : undefined);
+    return bodyParts === undefined ? encodeEnvelope(envelope) : encodeEnvelopeInParts(envelope, bodyParts);
   }
 
   fire(): void {
@@ -355,6 +369,7 @@ export class Call extends CallProgress implements HeapTimer, LinkRequest {
     this.isVoided = true;
     this.operation = VOID_OPERATION;
     this.body = VOID_BODY;
+    this.#bodyParts = undefined;
     this.#encodeBodyAt = undefined;
     this.fence = '';
   }

@@ -1,5 +1,5 @@
 /** Decides from an error code whether and where the client retries a request, and decodes error responses. */
-import { decode } from '../../../encoding/codec.js';
+import { decodeShared } from '../../../encoding/codec.js';
 import { CODES, ConcordError, type ErrorCode, isErrorCode, toErrorDetails } from '../../../errors.js';
 import { ERROR_RESULT } from '../../../schema/operations.js';
 import type { MessageOf } from '../../../wire/messages.js';
@@ -70,7 +70,7 @@ export function errorFromWire(wireCode: string, text: string, data: unknown, def
 /** Returns the value or error in a reply or outcome. Returns an INTERNAL error if the reply cannot be decoded. */
 export function decodeReply(reply: { readonly ok: boolean; readonly result: Buffer }, node: string): unknown {
   try {
-    const value = decode(reply.result);
+    const value = decodeShared(reply.result);
     if (reply.ok) return value;
     const [code, message, details] = ERROR_RESULT.check(value);
     // An INTERNAL error is indefinite, unless an operator skipped the command's log entry.

@@ -56,7 +56,9 @@ export class Downloads {
       const chunk = await this.#host.request(target, 'queue.download', [id, index], request);
       const offset = index * JOB_CHUNK_BYTES;
       if (chunk?.length !== Math.min(JOB_CHUNK_BYTES, size - offset)) throw createGoneError(target.name, id);
-      value ??= Buffer.concat([head], head.length + size);
+      // The value is returned only after the chunks have overwritten all of it.
+      value ??= Buffer.allocUnsafeSlow(head.length + size);
+      if (index === 0) head.copy(value);
       chunk.copy(value, head.length + offset);
     });
     const window = getOrInsert(this.#windowByGroup, target.group, () => new ChunkWindow(this.#host, target.group));

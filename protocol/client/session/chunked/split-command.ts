@@ -1,5 +1,7 @@
 /** Encodes a command, and takes out the job bodies and results that it cannot carry. */
+import { isUtf8 } from 'node:buffer';
 import { decodePlainBody } from '../../../encoding/body-value.js';
+import { ignoreFieldError, MsgpackReader } from '../../../encoding/reader.js';
 import { encodeValue } from '../../../encoding/user-value.js';
 import { ConcordError } from '../../../errors.js';
 import type { Random } from '../../../platform/env.js';
@@ -71,8 +73,31 @@ export function splitCommand<N extends OperationName>(
 
 /** The name and the options stay with the job, where nodes and listings read them. */
 function splitBullMQBody(encoded: Buffer): [bytes: Buffer, inline?: Buffer] {
-  const body = decodePlainBody(encoded);
-  return isJobBody(body) ? [encodeValue(body.data), encodeValue({ ...body, data: '' })] : [encoded];
+  const span = findDataText(encoded);
+  if (span === undefined) return [encoded];
+  const inline = Buffer.concat([encoded.subarray(0, span.start), encodeValue(''), encoded.subarray(span.end)]);
+  const body = decodePlainBody(inline);
+  return isJobBody(body) && body.data === '' ? [encoded.subarray(span.start, span.end), inline] : [encoded];
+}
+
+/** Locates the encoded value of the key `data` without decoding it, if `encoded` is a map and that value is text. */
+function findDataText(encoded: Buffer): { start: number; end: number } | undefined {
+  const reader = new MsgpackReader('the body');
+  reader.open(encoded);
+  try {
+    for (let remaining = reader.length('map'); remaining > 0; remaining--) {
+      if (reader.exactValue() === 'data' && reader.peek() === 'text') {
+        const start = reader.skip(0);
+        const textStart = reader.skip(reader.length('text'));
+        const end = reader.skip(0);
+        return isUtf8(encoded.subarray(textStart, end)) ? { start, end } : undefined;
+      }
+      reader.exactValue();
+    }
+  } catch (error) {
+    ignoreFieldError(error);
+  }
+  return undefined;
 }
 
 function createValueId(random: Random): string {

@@ -2,11 +2,12 @@
  * Uploads the chunked values of a command, and then submits the command to its lane. Later commands with the same shard
  * key wait here meanwhile, so they keep their order. As in an overloaded lane, job handling waits only for its own kind.
  */
-import { encode } from '../../../encoding/codec.js';
+import { encode, encodeInParts } from '../../../encoding/codec.js';
 import { ConcordError } from '../../../errors.js';
 import { type ArgumentOf, OPERATIONS, traitsOf } from '../../../schema/operations.js';
 import { routeQueue } from '../../../schema/routing.js';
 import { chunkCountOf, JOB_CHUNK_BYTES } from '../../../schema/services/queues/job-chunks.js';
+import { queueOrDefault } from '../../../schema/services/queues/queue-model.js';
 import { hashedPart } from '../../../schema/shards.js';
 import { getOrInsert } from '../../../util/maps.js';
 import { onAbort } from '../abort.js';
@@ -189,7 +190,8 @@ export class Uploads {
       const { id, bytes, queue, job } = value;
       return Array.from({ length: chunkCountOf(bytes.length) }, (_, index) => (signal: AbortSignal) => {
         const chunk = bytes.subarray(index * JOB_CHUNK_BYTES, (index + 1) * JOB_CHUNK_BYTES);
-        const upload = toSpec('queue.upload', [id, bytes.length, index, chunk, job], queue, isUrgent);
+        const argument: ArgumentOf<'queue.upload'> = [id, bytes.length, index, chunk, job];
+        const upload = { ...toSpec('queue.upload', chunk, queue, isUrgent), bodyParts: encodeInParts(argument) };
         started.add(value);
         return this.#laneOf(queue).submit(upload, { ...request, signal });
       });
@@ -204,7 +206,12 @@ export class Uploads {
   /** Frees the chunks unless a job has the value. If this fails, they go with the session or with their lease. */
   #release({ id, queue }: OutgoingValue, isUrgent: boolean): void {
     if (!this.#host.session.isOpen) return;
-    const spec = toSpec('queue.release_value', [id], queue, isUrgent);
+    const spec = toSpec(
+      'queue.release_value',
+      encode([id] satisfies ArgumentOf<'queue.release_value'>),
+      queue,
+      isUrgent,
+    );
     this.#laneOf(queue).submitInternal(spec, Number.POSITIVE_INFINITY, () => {});
   }
 
@@ -229,15 +236,15 @@ function orderKeysOf(spec: CommandSpec): unknown[] {
   return isHandling(spec) ? [`handling ${shardKey}`] : [`other ${shardKey}`, `handling ${shardKey}`];
 }
 
-function toSpec<N extends 'queue.upload' | 'queue.release_value'>(
-  name: N,
-  argument: ArgumentOf<N>,
+function toSpec(
+  name: 'queue.upload' | 'queue.release_value',
+  body: Buffer,
   queue: string,
   isUrgent: boolean,
 ): CommandSpec {
   const operation = OPERATIONS[name].number;
   const order = isUrgent ? 'independent' : 'ordinary';
-  return { operation, name: queue, body: encode(argument), fence: '', order, toResult: fullResponse };
+  return { operation, name: queueOrDefault(queue), body, fence: '', order, toResult: fullResponse };
 }
 
 function isUploadLost(error: unknown): boolean {

@@ -1,5 +1,6 @@
 /** Pipelines a lane's commands to the leader in sequence order, and resends them after a reconnect or failover. */
 
+import { totalLength } from '../../../encoding/writer.js';
 import { ConcordError } from '../../../errors.js';
 import { LIMITS } from '../../../limits.js';
 import { CallbackTimer, type TimerHeap } from '../../../platform/timer-heap.js';
@@ -316,8 +317,11 @@ export class CommandPipeline {
     call.confirmedUpTo = this.window.confirmedUpTo;
     const user = this.#clientSession.queries.links.identity?.user ?? '';
     const envelope = call.encodeAttempt(this.#group, this.sessionId, call.confirmedUpTo, now_ms, user);
-    const correlation = call.beginAttempt(this.#flow.beginAttempt(envelope.length, now_ms), link, call);
+    const isWhole = Buffer.isBuffer(envelope);
+    const bytes = isWhole ? envelope.length : totalLength(envelope);
+    const correlation = call.beginAttempt(this.#flow.beginAttempt(bytes, now_ms), link, call);
     call.hop = call.tracer?.recordSend(link, correlation, this.#group, call.hop);
-    link.send({ kind: 'command', correlation, envelope }, call.body.length);
+    if (isWhole) link.send({ kind: 'command', correlation, envelope }, call.body.length);
+    else link.send({ kind: 'command_in_parts', correlation, parts: envelope }, call.body.length);
   }
 }

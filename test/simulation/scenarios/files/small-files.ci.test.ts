@@ -11,6 +11,7 @@ import { type Permission, parsePermissions } from '../../../../protocol/schema/p
 import { FILE_SERVICE } from '../../../../protocol/schema/services/files.js';
 import { packPermissions } from '../../../../protocol/schema/services/users.js';
 import { hashSecret } from '../../../../protocol/secrets/secret.js';
+import type { OutgoingMessage } from '../../../../protocol/wire/message-codec.js';
 import { payloadBytesOf, type WireMessage } from '../../../../protocol/wire/messages.js';
 import { SimulatedCluster } from '../../cluster/cluster.js';
 import { expectFailure, makeLeader, startCluster } from '../scenario-helpers.js';
@@ -25,7 +26,7 @@ describe('small files', () => {
   let client: Cluster;
   let clientCount = 0;
   /** The messages that applications have sent. */
-  let sent: { readonly link: Link; readonly message: WireMessage }[];
+  let sent: { readonly link: Link; readonly message: OutgoingMessage }[];
   const { send } = Link.prototype;
 
   const run = <T>(call: Promise<T>) => cluster.result(call);
@@ -230,7 +231,7 @@ describe('small files', () => {
     await run(client.files.put('later', DATA));
     const mainLinks = new Set(sent.filter(({ message }) => message.kind === 'command').map(({ link }) => link));
     const staged = sent.filter(({ link, message }) => message.kind === 'file_stage' && mainLinks.has(link));
-    expect(staged.reduce((bytes, { message }) => bytes + payloadBytesOf(message), 0)).to.equal(32 << 10);
+    expect(staged.reduce((bytes, { message }) => bytes + payloadBytesOf(message as WireMessage), 0)).to.equal(32 << 10);
   });
 
   it('spreads reads over the nodes', async () => {

@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { Link } from '../../../../protocol/client/links/link.js';
 import { LinkPool } from '../../../../protocol/client/links/links.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
-import type { WireMessage } from '../../../../protocol/wire/messages.js';
+import type { OutgoingMessage } from '../../../../protocol/wire/message-codec.js';
 import type { SimulatedCluster } from '../../cluster/cluster.js';
 import { pseudoRandomBytes } from '../files/file-client.js';
 import { expectFailure, makeLeader, STEP_TIMEOUT_MS, startCluster } from '../scenario-helpers.js';
@@ -20,7 +20,7 @@ const UPLOADS = [
 describe('a client with a broken path', () => {
   let cluster: SimulatedCluster;
   let client: Cluster;
-  let sent: { readonly kind: WireMessage['kind']; readonly node: string; readonly isRelayed: boolean }[];
+  let sent: { readonly kind: OutgoingMessage['kind']; readonly node: string; readonly isRelayed: boolean }[];
   const { send } = Link.prototype;
   const run = <T>(call: Promise<T>) => cluster.result(call);
   const isClient = () => cluster.time.recentlyRunProcesses.every(({ name }) => !cluster.ids.includes(name));
@@ -36,7 +36,8 @@ describe('a client with a broken path', () => {
   };
   const isConnectedTo = (node: string) => client.members.some(({ id, connected }) => id === node && connected);
   const download = async (path: string) => Buffer.concat(await client.files.get(path).toArray());
-  const receiversOf = (kind: WireMessage['kind']) => sent.filter((row) => row.kind === kind).map(({ node }) => node);
+  const receiversOf = (kind: OutgoingMessage['kind']) =>
+    sent.filter((row) => row.kind === kind).map(({ node }) => node);
 
   beforeEach(async () => {
     cluster = await startCluster();

@@ -258,7 +258,8 @@ describe('frame writer', () => {
       const writer = new FrameWriter();
       const long = Buffer.alloc(length, 7);
       writer.add(before);
-      writer.addZeroCopy(before, long, after);
+      const start = writer.begin(before.length);
+      writer.endWith(writer.position + before.copy(start, writer.position), [long, after]);
       writer.add(after);
       const expected = Buffer.concat([before, Buffer.concat([before, long, after]), after].map(encodeFrame));
       expect(writer.bytes).to.equal(expected.length);
