@@ -36,6 +36,11 @@ const KIND_BY_SERVICE: Readonly<Record<string, Finding['kind']>> = {
 /** The tables with an application's data whose keys begin with a queue and a job's ID. */
 const JOB_TABLE =
   /^(bullmq\.tokens|queues\.(dead_errors|flows\.(children|failures|links)|groups|headers|logs|partitions\.jobs|reasons|results|retained|retry_errors|stacks|states|successors|unique)(\.large|\.stacks|\.holds)?)$/;
+/** The tables with an application's data that store the rows of consecutive jobs together, and what a row has. */
+const PART_BY_BLOCK_TABLE: Readonly<Record<string, string>> = {
+  'queues.identities': 'name or key',
+  'queues.unique.blocks': 'unique key',
+};
 /** The tables whose keys begin with a session's ID. */
 const SESSION_TABLE =
   /^(lanes|outcomes|sessions|transactions|bullmq\.uploads|cache\.watches|locks\.(news|owners|requests))\b/;
@@ -86,7 +91,7 @@ export class RowSearch {
       this.#report({ kind: 'queue', name: unpack<StoredValue>().queue, id: null, part: 'large value without a job' });
     else if (!hasText) return;
     else if (table === 'queues.events') this.#report({ ...record, kind: 'job', id: unpack<StoredEvent>().jobId });
-    else if (table === 'queues.identities') yield* this.#addIdentities(name, key[1] as number, value);
+    else if (table in PART_BY_BLOCK_TABLE) yield* this.#addBlock(table, name, key[1] as number, value);
     else if (table === 'files.descriptions')
       this.#report({ kind: 'file', name: this.versions.get(key[0] as number)?.path ?? '', id: null, part: 'metadata' });
     else this.#report(record);
@@ -117,14 +122,15 @@ export class RowSearch {
     this.#report({ kind: 'job', name: queue as string, id: id as number, part: slot as string });
   }
 
-  *#addIdentities(queue: string, block: number, value: Buffer): Steps {
+  *#addBlock(table: string, queue: string, block: number, value: Buffer): Steps {
+    const part = PART_BY_BLOCK_TABLE[table] as string;
     let isReported = false;
-    for (const [slot, identity] of (decode(value) as unknown[]).entries())
-      if (yield* this.#matcher.search(encode(identity))) {
-        this.#report({ kind: 'job', name: queue, id: block * JOBS_PER_BLOCK + slot, part: 'name or key' });
+    for (const [slot, row] of (decode(value) as unknown[]).entries())
+      if (yield* this.#matcher.search(encode(row))) {
+        this.#report({ kind: 'job', name: queue, id: block * JOBS_PER_BLOCK + slot, part });
         isReported = true;
       }
-    if (!isReported) this.#report({ kind: 'queue', name: queue, id: null, part: 'identities' });
+    if (!isReported) this.#report({ kind: 'queue', name: queue, id: null, part: table });
   }
 }
 

@@ -56,6 +56,7 @@ describe('the search during a purge', () => {
       await fourth?.save({ to: TEXT });
       for (const options of [{ headers: { to: TEXT } }, { jobName: TEXT }, { dedup: TEXT }, { group: TEXT }])
         await queue.produce('option', options);
+      await queue.produce('option', { unique: TEXT });
       await queue.produce({ to: TEXT }, { priority: 9 });
       await queue.produce(textAcross(2 * JOB_CHUNK_BYTES));
       const removed = await queue.produce(TEXT);
@@ -82,8 +83,8 @@ describe('the search during a purge', () => {
     await purge();
     // The node's status lists the recently used queues, locks and files.
     expect((await listFindings()).filter((record) => record !== 'record')).to.have.members([
-      ...[1, 2, 3, 4, 6, 7, 8, 9, 10, 11].map((id) => `job mail ${id}`),
-      // The index of the message groups.
+      ...[1, 2, 3, 4, 6, 7, 8, 9, 10, 11, 12].map((id) => `job mail ${id}`),
+      // The indexes of the message groups and of the unique keys.
       'queue mail',
       ...['reminders', TEXT].map((name) => `queue ${name}`),
       ...['value', TEXT, 'memory'].map((name) => `key ${name}`),
