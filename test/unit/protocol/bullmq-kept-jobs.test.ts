@@ -39,6 +39,17 @@ describe("the jobs that keep a BullMQ worker's session", () => {
     expect([...keeping]).to.eql(['extended']);
   });
 
+  it('causes no warning if a lock has expired before its timer is set', async () => {
+    const warnings: string[] = [];
+    const onWarning = ({ name }: Error) => warnings.push(name);
+    process.on('warning', onWarning);
+    const { keep, untilReleased } = createJobs();
+    keep('expired', 0);
+    await untilReleased('expired');
+    process.off('warning', onWarning);
+    expect(warnings).to.eql([]);
+  });
+
   it('keeps the session again if a renewal succeeds after the lock has expired', async () => {
     const { keep, keeping, untilReleased } = createJobs();
     const job = keep('late', 1);

@@ -59,7 +59,8 @@ export class KeptJobs {
     if (dueAt_ms >= this.#timerDueAt_ms) return;
     clearTimeout(this.#timer);
     this.#timerDueAt_ms = dueAt_ms;
-    this.#timer = setTimeout(() => this.#releaseExpired(), dueAt_ms - performance.now()).unref();
+    // Node.js warns about a negative delay.
+    this.#timer = setTimeout(() => this.#releaseExpired(), Math.max(1, dueAt_ms - performance.now())).unref();
   }
 
   #releaseExpired(): void {
