@@ -17,10 +17,14 @@ export const TRUE_VALUE = encodeTyped(true);
 export const FALSE_VALUE = encodeTyped(false);
 
 /** Decodes an operation's argument as its handler receives it. Returns undefined if the body is not valid. */
-export function readArgument<N extends OperationName>(name: N, body: Buffer): FieldsOf<N> | undefined {
+export function readArgument<N extends OperationName>(
+  name: N,
+  body: Buffer,
+  decode = decodeShared,
+): FieldsOf<N> | undefined {
   const argument: Argument = OPERATIONS[name].argument;
   try {
-    return argument.toFields(argument.check(decodeShared(body))) as FieldsOf<N>;
+    return argument.toFields(argument.check(decode(body))) as FieldsOf<N>;
   } catch {
     return undefined;
   }

@@ -1,5 +1,5 @@
 /** Encodes and decodes the log entries that a state machine applies: one kind byte, followed by a payload. */
-import { decode, decodeShared, encode } from '../../protocol/encoding/codec.js';
+import { decode, decodeViews, encode } from '../../protocol/encoding/codec.js';
 import {
   bytes as bytesField,
   type Field,
@@ -348,7 +348,7 @@ export function decodeEntry(bytes: Buffer): DecodedEntry | undefined {
           envelope: decodeEnvelope(bytes, 1 + INDEX_BYTES),
         };
       case ENTRY_KINDS.combinedCommand: {
-        const preceding = COMBINED_PAYLOAD.check(decodeShared(bytes.subarray(1))).map((item) => decodeEnvelope(item));
+        const preceding = COMBINED_PAYLOAD.check(decodeViews(bytes.subarray(1))).map((item) => decodeEnvelope(item));
         const envelope = preceding.pop();
         return envelope && { kind: 'command', envelope, preceding };
       }

@@ -109,7 +109,12 @@ export function decode(bytes: Buffer): unknown {
  * the application must not get such a binary while the library still holds `bytes`.
  */
 export function decodeShared(bytes: Buffer): unknown {
-  return reader.decode(bytes, true);
+  return reader.decode(bytes, 'owned');
+}
+
+/** Like `decodeShared`, but every binary is a view of `bytes`. A holder that retains one must call `toOwned`. */
+export function decodeViews(bytes: Buffer): unknown {
+  return reader.decode(bytes, 'view');
 }
 
 /**

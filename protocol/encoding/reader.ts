@@ -5,6 +5,12 @@ import { LIMITS } from '../limits.js';
 import { FieldError } from './fields.js';
 import { copyToOwnMemory, SHARED_BYTES_MIN, toOwned } from './owned-bytes.js';
 
+/**
+ * What a decoded binary is: a `copy`, or a `view` of the input. With `owned`, it is a view only if it nearly fills the
+ * input's allocation. Views need an immutable input (see `owned-bytes.ts`).
+ */
+type BinaryMode = 'copy' | 'owned' | 'view';
+
 export type ItemKind = 'number' | 'nil' | 'flag' | 'text' | 'bytes' | 'array' | 'map' | 'other';
 
 /** The item kind for each tag byte. `other` is an extension or the unused tag 0xc1. */
@@ -48,7 +54,7 @@ export class MsgpackReader {
   #offset = 0;
   #end = 0;
   #itemCount = 0;
-  #isInputImmutable = false;
+  #binaries: BinaryMode = 'copy';
   /** During `decodeIfPlain`: whether only `exactValue` can read the input faithfully. Otherwise undefined. */
   #needsExactValue: boolean | undefined;
 
@@ -166,13 +172,10 @@ export class MsgpackReader {
     return view;
   }
 
-  /**
-   * Decodes exactly one untrusted value within the protocol's limits. If `bytes` are immutable, a binary that nearly
-   * fills their allocation is not copied. @throws ConcordError BAD_MESSAGE
-   */
-  decode(bytes: Buffer, isImmutable = false): unknown {
+  /** Decodes exactly one untrusted value within the protocol's limits. @throws ConcordError BAD_MESSAGE */
+  decode(bytes: Buffer, binaries: BinaryMode = 'copy'): unknown {
     this.open(bytes);
-    this.#isInputImmutable = isImmutable;
+    this.#binaries = binaries;
     this.#itemCount = 0;
     const value = this.#decodeValue(0, false);
     if (this.#offset < this.#end) this.#throwBadMessage(`${this.#end - this.#offset} unexpected bytes after the value`);
@@ -273,7 +276,8 @@ export class MsgpackReader {
     if (length > this.#end - this.#offset)
       this.#throwBadMessage(`a declared length of ${length} bytes exceeds the input`);
     if (kind === 'text') return this.#readText(length);
-    if (this.#isInputImmutable && length >= SHARED_BYTES_MIN) return toOwned(this.#readView(length));
+    if (this.#binaries === 'view') return this.#readView(length);
+    if (this.#binaries === 'owned' && length >= SHARED_BYTES_MIN) return toOwned(this.#readView(length));
     return copyToOwnMemory(this.#bytes, this.skip(length), this.#offset);
   }
 

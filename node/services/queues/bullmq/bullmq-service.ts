@@ -1,4 +1,5 @@
 /** The service of the BullMQ backend: it applies BullMQ's rules to native jobs and cache keys, one call per command. */
+import { decodeViews } from '../../../../protocol/encoding/codec.js';
 import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { OPERATIONS } from '../../../../protocol/schema/operations.js';
 import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
@@ -6,6 +7,7 @@ import { BULLMQ_JOB, BULLMQ_SERVICE } from '../../../../protocol/schema/services
 import { queueOrDefault } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { readArgument } from '../../../engine/fast-codec.js';
 import type {
+  ArgumentReaders,
   Command,
   Effects,
   GroupService,
@@ -42,9 +44,13 @@ type KeyedOperation = 'bullmq.add' | 'bullmq.change' | 'bullmq.manage' | 'bullmq
 
 const KEY_STILL_BLOCKED = rejection('CONFLICT', 'a cache holds another key that the command must write: send it again');
 
+/** A job's body is copied to its message page, so it needs no memory of its own before that. */
+const readAdditions = (body: Buffer) => readArgument('bullmq.add', body, decodeViews);
+
 export class BullMQService implements GroupService<typeof BULLMQ_SERVICE> {
   readonly declaration = BULLMQ_SERVICE;
   readonly handlers: Handlers<typeof BULLMQ_SERVICE>;
+  readonly readers: ArgumentReaders<typeof BULLMQ_SERVICE> = { 'bullmq.add': readAdditions };
   readonly jobs: StoredJobs;
   readonly #transactions: TransactionService;
   readonly #uploads: JobUploads;
@@ -118,7 +124,7 @@ export class BullMQService implements GroupService<typeof BULLMQ_SERVICE> {
       const { queue = name, due, children, dedup } = fromPairs(fields);
       return queue === name && (due ?? children ?? dedup ?? this.jobs.find(name, id)) === undefined;
     };
-    if (!readArgument('bullmq.add', body)?.jobs.some((job) => isReady(BULLMQ_JOB.toFields(job)))) return undefined;
+    if (!readAdditions(body)?.jobs.some((job) => isReady(BULLMQ_JOB.toFields(job)))) return undefined;
     consumers.wokenEarly.set(waiter, expected);
     return { session: waiter.session, lane: waiter.lane, others: consumers.waiterCountOf(name) > 1 };
   }
