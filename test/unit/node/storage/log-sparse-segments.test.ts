@@ -74,7 +74,7 @@ describe('sparse log segments', () => {
   };
   for (const [name, change] of Object.entries(CHANGES))
     it(`returns to zero-filled segments if ${name}`, () => {
-      append(12, LARGE_BYTES);
+      append(13, LARGE_BYTES);
       change();
       append(2, 10);
       expect([isFilled(segment), isFilled(segment + 1)]).to.deep.equal([true, true]);
