@@ -64,7 +64,13 @@ describe('concord restore', function () {
     const after = await files.stat('users/video');
     expect(after).to.deep.include({ contentType: 'video/mp4', metadata: { owner: 'ada' } });
     expect(after?.expires_at).to.be.closeTo(Number(before?.expires_at), HOUR_MS / 60);
+    const countWrites = async () =>
+      (await run('concord metrics concord_commands_total')).out
+        .split('\n')
+        .filter((line) => line.includes('line.write'));
+    const writes = await countWrites();
     expect(await resultOf(restore)).to.include({ keys: 0, files: 0, present: 4 });
+    expect(await countWrites(), 'a present key is not written').to.deep.equal(writes).and.not.be.empty;
   });
 
   it('refuses names with other data, partial flows and patterns without a match, before it writes anything', async () => {

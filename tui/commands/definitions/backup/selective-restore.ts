@@ -64,6 +64,7 @@ export class SelectiveRestore {
   readonly #messages: AsyncIterator<SizedMessage>;
   readonly #pool = new TaskPool(SLOTS);
   readonly #queueConflicts = new Map<string, Pick<PlannedName, 'problem' | 'cause'>>();
+  readonly #presentKeys = new Set<string>();
   readonly #presentFiles = new Set<string>();
   /** The current version of each file that equals the backup's, but whose contents no node has. */
   readonly #lostVersions = new Map<string, number>();
@@ -224,8 +225,10 @@ export class SelectiveRestore {
     const hasSameValue = current.equals(value);
     const ttl_ms = hasSameValue && (found?.[2] ?? (await this.#cluster.command('line.ttl', [], options)).value);
     if (ttl_ms === null) return { ...planned, action: 'restore' };
-    if (ttl_ms !== false && isSameExpiry(ttl_ms && Date.now() + ttl_ms, expires_at))
+    if (ttl_ms !== false && isSameExpiry(ttl_ms && Date.now() + ttl_ms, expires_at)) {
+      this.#presentKeys.add(key);
       return { ...planned, action: 'present' };
+    }
     // A running BullMQ queue changes its keys all the time.
     if (is_optional || (this.#isMerge && queue !== null)) return { ...planned, action: 'kept' };
     return this.#planDifference(planned, hasSameValue ? 'another expiry' : 'another value');
@@ -241,7 +244,8 @@ export class SelectiveRestore {
     const { key, value, expires_at, is_evictable, queue } = exported;
     const expire_ms = expires_at === 0 ? 0 : expires_at - Date.now();
     this.#counts.keys++;
-    if (this.#hasEnded(queue) || this.differing.key.has(key) || (expires_at > 0 && expire_ms <= 0)) return;
+    if (this.#presentKeys.has(key) || this.differing.key.has(key)) return;
+    if (this.#hasEnded(queue) || (expires_at > 0 && expire_ms <= 0)) return;
     try {
       await this.#cluster.command('line.write', [value, expire_ms, ['version', 0], is_evictable], {
         ...this.#options,
