@@ -101,8 +101,6 @@ export class ChunkIndex {
 
   #releaseLocation({ pack, length, prefix }: ChunkLocation): void {
     this.adjustChildCount(prefix, -1);
-    pack.liveChunks--;
-    pack.live_bytes -= length;
-    if (pack.liveChunks === 0 && this.packs.delete(pack)) this.#onPackEmpty(pack);
+    if (this.packs.releaseChunk(pack, length)) this.#onPackEmpty(pack);
   }
 }

@@ -6,7 +6,6 @@ import {
   decodePackHeader,
   isEntryIntact,
   PACK_BYTES_MAX,
-  PACK_PREAMBLE_BYTES,
   type PackEntry,
   packHeaderLength,
 } from './pack.js';
@@ -15,6 +14,9 @@ import type { PackFiles } from './pack-files.js';
 const CONCURRENT_LOADS_MAX = 4;
 /** Concurrent chunk reads per pack. Each read waits for a loop iteration of a node that is busy replaying its log. */
 const CONCURRENT_READS_MAX = 32;
+
+/** Covers the header of every pack of full chunks, of which a node can have very many. */
+const FIRST_READ_BYTES = 1024;
 
 export type EntriesByPack = ReadonlyMap<number, readonly PackEntry[]>;
 
@@ -55,11 +57,11 @@ function loadPack(
     if (isComplete) files.quarantine(number, () => done(null));
     else files.remove(number, () => done(null));
   };
-  files.read(number, 0, PACK_PREAMBLE_BYTES, (error, preamble) => {
+  files.read(number, 0, FIRST_READ_BYTES, (error, start) => {
     if (error) return onUnreadable();
-    const bytes = packHeaderLength(preamble);
+    const bytes = packHeaderLength(start);
     if (bytes === 0 || bytes > PACK_BYTES_MAX) return onCorrupt();
-    files.read(number, 0, bytes, (readError, header) => {
+    const onHeader: Callback<Buffer> = (readError, header) => {
       if (readError) return onUnreadable();
       const entries = decodePackHeader(header);
       if (entries === null) onCorrupt();
@@ -73,7 +75,9 @@ function loadPack(
           else if (intact.length === 0) onCorrupt();
           else files.replace(number, intact, done);
         });
-    });
+    };
+    if (bytes <= start.length) onHeader(null, start.subarray(0, bytes));
+    else files.read(number, 0, bytes, onHeader);
   });
 }
 

@@ -2,13 +2,16 @@
  * Tracks all packs and selects those to merge. Many small packs of one size class are merged into one of the next. A
  * chunk therefore moves only once per size class, and startup need not open a file per chunk.
  */
-import type { ChunkHash } from './chunks.js';
+import { CHUNK_BYTES, type ChunkHash } from './chunks.js';
 
 const PACKS_PER_MERGE_MIN = 32;
 /** The fixed cost of moving one chunk, expressed in bytes and added to its size. */
 const CHUNK_MOVE_COST = 4096;
-/** For each size class, the exclusive upper bound on a pack's move cost. Costlier packs are not merged. */
-const SIZE_CLASS_LIMITS = [PACKS_PER_MERGE_MIN * CHUNK_MOVE_COST, 1 << 20];
+/**
+ * For each size class, the exclusive upper bound on a pack's move cost. Costlier packs are not merged, so a full chunk
+ * is written only once, even if it arrives alone.
+ */
+const SIZE_CLASS_LIMITS = [PACKS_PER_MERGE_MIN * CHUNK_MOVE_COST, CHUNK_BYTES];
 
 export interface Pack {
   readonly number: number;
@@ -21,27 +24,23 @@ export interface Pack {
 export class PackSet {
   readonly #all = new Set<Pack>();
   readonly #bySizeClass: readonly Set<Pack>[] = SIZE_CLASS_LIMITS.map(() => new Set());
-
-  get liveBytes(): number {
-    let bytes = 0;
-    for (const { live_bytes } of this.#all) bytes += live_bytes;
-    return bytes;
-  }
-
+  liveBytes = 0;
   /** Includes the removed chunks that still take space in a pack. */
-  get bytes(): number {
-    let bytes = 0;
-    for (const pack of this.#all) bytes += pack.bytes;
-    return bytes;
-  }
+  bytes = 0;
 
   add(pack: Pack): void {
+    this.liveBytes += pack.live_bytes;
+    this.bytes += pack.bytes;
     this.#all.add(pack);
     this.#sizeClassOf(pack)?.add(pack);
   }
 
-  /** Returns false if the pack was not in the set. */
-  delete(pack: Pack): boolean {
+  /** Records that a chunk of `bytes` is no longer needed. Returns true if that has removed its empty pack. */
+  releaseChunk(pack: Pack, bytes: number): boolean {
+    this.liveBytes -= bytes;
+    pack.live_bytes -= bytes;
+    if (--pack.liveChunks > 0) return false;
+    this.bytes -= pack.bytes;
     this.#sizeClassOf(pack)?.delete(pack);
     return this.#all.delete(pack);
   }

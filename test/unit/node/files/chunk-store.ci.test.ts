@@ -4,12 +4,13 @@ import { expect } from 'chai';
 import * as fc from 'fast-check';
 import type { ChunkLocation } from '../../../../node/files/chunk-index.js';
 import { ChunkStore } from '../../../../node/files/chunk-store.js';
-import { matchesChunkHash } from '../../../../node/files/chunks.js';
+import { CHUNK_BYTES, matchesChunkHash } from '../../../../node/files/chunks.js';
 import { groupIntoRanges } from '../../../../node/files/read-ranges.js';
 import { hashToString } from '../../../../node/services/files/rows.js';
 import { makeDurableDirectory } from '../../../../node/storage/durable-directory.js';
 import { SimulatedDisk } from '../../../simulation/environment/disk.js';
 import { sha256 } from '../../../simulation/scenarios/files/file-client.js';
+import { patch } from '../../../support/stub.js';
 import { VirtualTime, xorshiftRandom } from '../../../support/virtual-time.js';
 
 const PACK_DIRECTORY = '/data/n1/files';
@@ -211,6 +212,38 @@ describe('the chunk store', () => {
     expect([packs < 3200, fixture.packFileNames().length < 100]).to.deep.equal([true, true]);
     fixture.restart();
     for (const i of [0, 150, 299]) expect(fixture.read(i, 100)).to.deep.equal(createChunk(i, 100).data);
+  });
+
+  it('writes each full chunk once, even if it arrives alone', () => {
+    const fixture = new ChunkStoreFixture();
+    for (let i = 0; i < 33; i++) {
+      fixture.write(i, CHUNK_BYTES);
+      fixture.time.runAllDeferred();
+    }
+    expect(fixture.packFileNames().map(Number)).to.have.members(Array.from({ length: 33 }, (_, i) => i + 1));
+  });
+
+  it('loads a pack of few chunks with one read, and keeps few packs open', () => {
+    const fixture = new ChunkStoreFixture();
+    for (let i = 0; i < 30; i++) {
+      fixture.write(i);
+      fixture.time.runAllDeferred();
+    }
+    fixture.restart();
+    let [reads, openFiles] = [0, 0];
+    const { disk } = fixture;
+    const perform = disk.perform.bind(disk);
+    patch(disk, {
+      perform(owner, request, ...rest) {
+        if (request.operation === 'read') reads++;
+        openFiles = Math.max(openFiles, disk.openFiles);
+        perform(owner, request, ...rest);
+      },
+    });
+    fixture.time.runAllDeferred();
+    // The chunks of the last two packs are verified.
+    expect([fixture.store.chunkCount, reads]).to.deep.equal([30, 30 + 2]);
+    expect(openFiles).to.be.at.most(12);
   });
 
   it('reads adjacent chunks together during compaction', () => {
