@@ -14,7 +14,7 @@ import type { Requester } from '../network/client.js';
 import type { FileService } from '../services/files/file-service.js';
 import { hashToBuffer, hashToString, type VersionRow } from '../services/files/rows.js';
 import type { ChunkCallback } from './chunk-fetcher.js';
-import { CHUNK_BYTES, type ChunkHash, type ChunkRequest, hashChunk, hasIndex } from './chunks.js';
+import { CHUNK_BYTES, type ChunkHash, type HashedChunkRequest, hashChunk, hasIndex } from './chunks.js';
 import { KEY_ID_BYTES, type VoucherKeys, type VoucherKeysHost } from './voucher-keys.js';
 
 /** A version can be deleted between its lookup and `file_open`, so a node remembers this many for this long. */
@@ -90,7 +90,7 @@ export class ChunkGuard {
   }
 
   /** Decides on the request of a restricted user, who has the permissions that the request itself needs. */
-  screen(client: Requester, user: string, message: ChunkRequest, request: GuardedRequest): void {
+  screen(client: Requester, user: string, message: HashedChunkRequest, request: GuardedRequest): void {
     switch (message.kind) {
       case 'chunks_have':
         request.allow((value) => (value as unknown[]).with(1, Array(message.hashes.length).fill(false)));
@@ -98,11 +98,9 @@ export class ChunkGuard {
       case 'chunk_write':
         this.#keys.withNewest((key) => request.allow((time) => [time, sign(key, message.hash, ['sent', user])]));
         return;
-      case 'file_stage': {
-        const { path, data } = message;
-        this.#allowStaging(user, path, request, () => [hashToBuffer(hashChunk(data)), data.length]);
+      case 'file_stage':
+        this.#allowStaging(user, message.path, request, () => [hashToBuffer(message.root), message.data.length]);
         return;
-      }
       case 'file_append':
         this.#allowStaging(user, message.path, request, ([, root, size]) => [root as Buffer, size as number]);
         return;

@@ -1,12 +1,16 @@
 /** Chunk hashes and chunk indexes. A chunk's ID is its SHA-256, as the binary string that file rows use. */
 import { createHash } from 'node:crypto';
 import { FILE_SERVICE, HASH_BYTES } from '../../protocol/schema/services/files.js';
-import type { WireMessage } from '../../protocol/wire/messages.js';
+import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
 import { hashToBuffer } from '../services/files/rows.js';
 
 export type ChunkHash = string;
 
 export type ChunkRequest = Extract<WireMessage, { kind: `chunk${string}` | `file_${string}` }>;
+
+/** A request as a node serves it. `root` is the hash of the contents, which the guard and the store both need. */
+export type HashedChunkRequest = Exclude<ChunkRequest, { kind: 'file_stage' }> | HashedStageRequest;
+export type HashedStageRequest = MessageOf<'file_stage'> & { readonly root: ChunkHash };
 
 export const formatChunkHash = (chunk: ChunkHash): string => hashToBuffer(chunk).toString('hex');
 

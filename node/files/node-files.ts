@@ -27,6 +27,8 @@ import {
   type ChunkHash,
   type ChunkRequest,
   formatChunkHash,
+  type HashedChunkRequest,
+  type HashedStageRequest,
   hashChunk,
   hasIndex,
   matchesChunkHash,
@@ -332,7 +334,12 @@ export class NodeFiles {
     else allow();
   }
 
-  #serveAllowed(client: Requester, message: ChunkRequest, respond: ChunkRespondCallback, reject: RejectCallback): void {
+  #serveAllowed(
+    client: Requester,
+    message: HashedChunkRequest,
+    respond: ChunkRespondCallback,
+    reject: RejectCallback,
+  ): void {
     const { correlation } = message;
     switch (message.kind) {
       case 'chunks_have':
@@ -503,11 +510,11 @@ export class NodeFiles {
   }
 
   #serveStage(
-    { data, wanted, deadline_ms }: MessageOf<'file_stage'>,
+    { data, root, wanted, deadline_ms }: HashedStageRequest,
     respond: ChunkRespondCallback,
     reject: RejectCallback,
   ): void {
-    const chunks = data.length === 0 ? [] : [{ chunk: hashChunk(data), data, prefix: null }];
+    const chunks = data.length === 0 ? [] : [{ chunk: root, data, prefix: null }];
     this.#admitIncomingData(data, 'spread', respond, reject, (release) =>
       this.#runWithDeadline(
         deadline_ms,

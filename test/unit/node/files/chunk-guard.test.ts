@@ -1,7 +1,7 @@
 /** Tests the chunk guard around the upgrade of the last node, and with a large file. */
 import { expect } from 'chai';
 import { ChunkGuard, type ChunkGuardHost } from '../../../../node/files/chunk-guard.js';
-import { CHUNK_BYTES, type ChunkRequest } from '../../../../node/files/chunks.js';
+import { CHUNK_BYTES, type HashedChunkRequest } from '../../../../node/files/chunks.js';
 import type { VoucherKeys } from '../../../../node/files/voucher-keys.js';
 import { HASH_BYTES } from '../../../../protocol/schema/services/files.js';
 import { VOUCHER_KEY_BYTES } from '../../../../protocol/wire/messages.js';
@@ -20,7 +20,7 @@ function createGuard(areVouchersRequired: boolean, index = Buffer.alloc(0)) {
     { readChunk: (_, done) => done(null, index), defer: (task) => void deferred.push(task) },
   );
   /** Returns the response if the node would serve `value`, and how many further loop iterations that took. */
-  return (message: ChunkRequest, value: unknown) => {
+  return (message: HashedChunkRequest, value: unknown) => {
     let [response, iterations]: [unknown, number] = [undefined, 0];
     guard.screen(stub(), 'ann', message, {
       allow: (adapt) => (response = adapt ? adapt(value) : value),
@@ -40,9 +40,15 @@ describe('the chunk guard', () => {
   });
 
   it('issues no voucher for a commit while a member could not apply it', () => {
-    const stage = { kind: 'file_stage', ...REQUEST, data: HASH } as const;
+    const stage = { kind: 'file_stage', ...REQUEST, data: HASH, root: HASH.toString('latin1') } as const;
     expect(createGuard(false)(stage, STAGED).response).to.deep.equal(STAGED);
     expect(createGuard(true)(stage, STAGED).response).to.have.length(STAGED.length + 1);
+  });
+
+  it('signs the hash that the node has computed for a small file, without hashing the contents again', () => {
+    const stage = { kind: 'file_stage', ...REQUEST, root: HASH.toString('latin1') } as const;
+    const [first, second] = [1, 2].map((fill) => createGuard(true)({ ...stage, data: Buffer.alloc(9, fill) }, STAGED));
+    expect(first?.response).to.deep.equal(second?.response);
   });
 
   it('verifies every voucher of a large file, over several loop iterations', () => {
