@@ -64,8 +64,9 @@ export class ChunkReplicator {
   /**
    * Writes a chunk to all members. Calls `done` once as many nodes have it as a commit needs, because the client then
    * discards its copy. With fewer, the chunk could exist only on the minority side of a partition.
+   * `onStoredByAll` follows `done` if no write fails, so that no socket or disk can still be reading `data`.
    */
-  write(chunk: ChunkHash, data: Buffer, done: (error: ConcordError | null) => void): void {
+  write(chunk: ChunkHash, data: Buffer, done: ErrorCallback, onStoredByAll: () => void): void {
     const members = this.#host.members();
     if (members.length === 0) {
       // This node may not load the members for a long time, so let the client try another node.
@@ -84,9 +85,10 @@ export class ChunkReplicator {
       this.#writeTo(node, { chunk, data, prefix: null }, (error) => {
         if (error === null) storedCount++;
         else failures.push(error);
-        if (isFinished) return;
-        if (storedCount >= needed) finish(null);
-        else if (storedCount + failures.length === members.length) {
+        if (storedCount >= needed) {
+          if (!isFinished) finish(null);
+          if (storedCount === members.length) onStoredByAll();
+        } else if (storedCount + failures.length === members.length) {
           const reasons = failures.map(({ message }) => message).join('; ');
           finish(
             new ConcordError(

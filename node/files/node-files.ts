@@ -2,6 +2,7 @@
 
 import { AMPLE_BUFFER_LIMITS } from '../../protocol/config/buffer-limits.js';
 import { decode } from '../../protocol/encoding/codec.js';
+import { freeMemory } from '../../protocol/encoding/free-memory.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { Env } from '../../protocol/platform/env.js';
 import { CallbackTimer } from '../../protocol/platform/timer-heap.js';
@@ -407,10 +408,16 @@ export class NodeFiles {
     reject: RejectCallback,
   ): void {
     const chunk = hashToString(hash);
+    // The message owns its frame. After a failed write, a socket or disk can still be reading the chunk.
+    const free = () => freeMemory(data);
     this.#admitIncomingData(data, spread ? 'spread' : 'here', respond, reject, (finish) => {
       if (!matchesChunkHash(chunk, data)) finish(hashMismatchError(chunk));
-      else if (spread) this.#replicator.write(chunk, data, (error) => finish(error, this.#host.clusterTime()));
-      else this.#local.write({ chunk, data, prefix: null }, finish);
+      else if (spread) this.#replicator.write(chunk, data, (error) => finish(error, this.#host.clusterTime()), free);
+      else
+        this.#local.write({ chunk, data, prefix: null }, (error, time) => {
+          finish(error, time);
+          if (error === null) free();
+        });
     });
   }
 

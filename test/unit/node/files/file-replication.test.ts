@@ -15,8 +15,11 @@ describe('chunk replication', () => {
       onUploadRefused() {},
     };
     const errorCodes: (string | undefined)[] = [];
-    new ChunkReplicator(host, stub(), stub(), stub(), stub()).write('a', Buffer.alloc(1), (error) =>
-      errorCodes.push(error?.code),
+    new ChunkReplicator(host, stub(), stub(), stub(), stub()).write(
+      'a',
+      Buffer.alloc(1),
+      (error) => errorCodes.push(error?.code),
+      () => {},
     );
     expect(errorCodes).to.deep.equal(['TOO_FEW_COPIES']);
   });
