@@ -90,6 +90,14 @@ export class ChunkReclaimer {
     });
   }
 
+  /**
+   * Begins the part of `reclaim` that waits for running uploads, so that all nodes can wait at the same time. The
+   * later `reclaim` repeats that part, and therefore reports its problems.
+   */
+  prepareReclaim(): void {
+    if (this.#used === null) this.#purge('removed files', () => {});
+  }
+
   /** Deletes the chunks of failed uploads soon, because an upload was refused for lack of space. */
   onUploadRefused(): void {
     this.#hasRefusedUpload = true;
@@ -129,17 +137,22 @@ export class ChunkReclaimer {
       (this.#removed.isInGracePeriod(chunk, time)
         ? scope === 'no files'
         : this.#unrenewed.isInGracePeriod(chunk, time));
-    const collect = () =>
-      this.#collector.collectExactly(mustKeep, ({ problem }) =>
-        finish(used.size === USED_CHUNKS_MAX ? 'too many chunks were in use: retry under less load' : problem),
-      );
+    const onCollected: ProblemCallback = (problem) =>
+      finish(used.size === USED_CHUNKS_MAX ? 'too many chunks were in use: retry under less load' : problem);
+    const collect = () => this.#collector.collectExactly(mustKeep, ({ problem }) => onCollected(problem));
+    // The wait protects only the chunks that would be deleted.
+    const collectAfterRenewals = (renewedAt: number) =>
+      this.#collector.findGarbage(mustKeep, (mayHaveGarbage) => {
+        if (mayHaveGarbage) this.#after(Math.max(0, renewedAt - this.#timers.now()), collect);
+        else onCollected(null);
+      });
     const purge = (upTo: number) =>
       this.#host.purgeFiles(upTo, (count) => {
         if (count === null) return finish('the cluster rejected the purge: check that all nodes are upgraded');
         this.#whenCurrent(finish, ({ purgedAt }) => {
           // A purge in the same millisecond as `startedAt` does not void the promises of that millisecond.
           if (count > 0 || purgedAt <= startedAt) purge(upTo);
-          else this.#after(RENEWAL_WAIT_MS, collect);
+          else collectAfterRenewals(this.#timers.now() + RENEWAL_WAIT_MS);
         });
       });
     this.#whenCurrent(finish, ({ lastChangeNumber }) => purge(scope === 'no files' ? NO_FILES : lastChangeNumber));

@@ -116,6 +116,11 @@ export class ChunkStore {
     return this.#index.hashes();
   }
 
+  /** The chunks that are being written, which `hashes` can lack. */
+  pendingHashes(): ChunkHash[] {
+    return [...this.#pendingWrites.keys(), ...this.#pendingAppends.keys()];
+  }
+
   /** Stores a verified chunk, replacing any existing copy. Calls `done` when the chunk is durable. */
   write(chunk: ChunkHash, data: Buffer, done: Callback): void {
     this.#enqueueWrite({ chunk, data, prefix: null }, done);

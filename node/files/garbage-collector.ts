@@ -85,6 +85,17 @@ export class GarbageCollector {
     else done({ garbageCount: 0, problem: 'the node has not loaded its packs: check the disk, or retry' });
   }
 
+  /** Deletes nothing. `done` receives false only if `collectExactly` would succeed without deleting a chunk. */
+  findGarbage(mustKeep: ChunkFilter, done: (mayHaveGarbage: boolean) => void): void {
+    // A slow disk can still be writing a chunk whose file is already removed.
+    let mayHaveGarbage = this.#store.pendingHashes().some((chunk) => !mustKeep(chunk, this.#host.clusterTime()));
+    const keepAll: ChunkFilter = (chunk, time) => {
+      mayHaveGarbage ||= !mustKeep(chunk, time);
+      return true;
+    };
+    this.collectExactly(keepAll, ({ problem }) => done(mayHaveGarbage || problem !== null));
+  }
+
   #collect(chunks: Marks['chunks'], mustKeep: ChunkFilter, done: (result: CollectionResult) => void): void {
     const deadline = this.#host.clusterTime() + this.#collection_ms_max;
     const marks = { chunks, lastVersion: 0 };

@@ -18,6 +18,11 @@ import { POLL_INTERVAL_MS, pollUntil } from './poll-until.js';
 const READ_INDEX_WAIT_MS_MAX = 1000;
 /** The time that a flush of cache writes is given to commit. */
 const FLUSH_COMMIT_MS = 250;
+/**
+ * The time from the start of a purge to its checkpoints, in which clients give up the last traces of deleted data. An
+ * idle client confirms its cached responses after 2 s, and the recall of a cache line ends within 3 s.
+ */
+const PURGE_DELAY_MS = 4000;
 /** Maximum wait for the checkpoints. A replica that lags, or whose rows do not fit on the disk, may never write one. */
 const CHECKPOINT_WAIT_MS_MAX = 30_000;
 /** The findings of a search can contain its texts, so a node drops them after this time if no client has read them. */
@@ -48,6 +53,8 @@ export interface CompactorHost {
   chunkBytes(): number;
   /** Permanently deletes removed files and this node's unreferenced chunks. `done` receives null or why it failed. */
   purgeFiles(done: (problem: string | null) => void): void;
+  /** Begins the waits of a later `purgeFiles`. */
+  prepareFilePurge(): void;
   /** Deletes the copies of rebuilt replicas. `done` receives the paths of the quarantined directories. */
   deleteLeftoverState(done: Callback<string[]>): void;
   /** Clears the statistics that quote commands, or that name keys or locks. */
@@ -65,6 +72,8 @@ export class Compactor {
   #mustRepeat = false;
   /** The steps of the running compaction that have failed. The later steps still run, because they also free space. */
   #problems: string[] = [];
+  /** The monotonic time from which the Raft logs have every deletion that the running compaction must cover. */
+  #checkpointsDueAt = 0;
   readonly #reportById = new Map<string, SearchReport>();
 
   constructor(host: CompactorHost) {
@@ -77,17 +86,32 @@ export class Compactor {
   }
 
   /**
-   * Starts a compaction, unless one is running. `search` needs `purge`.
+   * Starts a compaction, unless one is running. `search` needs `purge`. The compaction covers the data that was deleted
+   * at least `waited_ms` ago, so a client that compacts the nodes in turn waits for late deletions only once.
    * @throws ConcordError RETRY if the running one does not purge, or if there is a search
    */
-  start(purge: boolean, search?: SearchRequest): void {
+  start(purge: boolean, waited_ms: number, search?: SearchRequest): void {
+    const { scheduler, cacheFlush_ms } = this.#host;
+    // A key's deletion is acknowledged before any node's cache has flushed it to the log.
+    const dueAt = scheduler.now() - waited_ms + Math.max(cacheFlush_ms + FLUSH_COMMIT_MS, purge ? PURGE_DELAY_MS : 0);
     if (this.#state !== null && this.#state.step !== 'done') {
       if (search !== undefined)
         throw new ConcordError('RETRY', 'this node is running another compaction: retry when it has ended');
       if (purge && !this.#isPurging)
         throw new ConcordError('RETRY', 'this node is running a compaction without a purge: retry when it has ended');
       this.#mustRepeat ||= purge;
-    } else this.#run(purge, this.#measure(), search);
+      this.#checkpointsDueAt = Math.max(this.#checkpointsDueAt, dueAt);
+    } else {
+      this.#checkpointsDueAt = dueAt;
+      this.#run(purge, this.#measure(), search);
+    }
+  }
+
+  /** Begins to delete the chunks of removed files, ahead of a purge. Returns the space of all chunks before that. */
+  prepareFilePurge(): number {
+    const bytes = this.#host.chunkBytes();
+    this.#host.prepareFilePurge();
+    return bytes;
   }
 
   /** Returns a page of a search's findings, or null if there is no report. The empty last page drops the report. */
@@ -132,8 +156,8 @@ export class Compactor {
 
   #compactStore(search?: SearchRequest): void {
     this.#update({ step: 'checkpointing' });
-    // A key's deletion is acknowledged before any node's cache has flushed it to the log.
-    this.#host.scheduler.after(this.#host.cacheFlush_ms + FLUSH_COMMIT_MS, () =>
+    const { scheduler } = this.#host;
+    scheduler.after(Math.max(0, this.#checkpointsDueAt - scheduler.now()), () =>
       this.#writeCheckpoints((isComplete) => {
         if (this.#isPurging) this.#host.clearNamedStatistics();
         if (search === undefined) this.#copyStore(isComplete);

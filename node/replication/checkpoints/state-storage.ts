@@ -510,7 +510,8 @@ export class StateStorage {
   #checkInterval_ms(): number {
     if (this.checkpoints.hasRequests || (this.#hasChanges && this.#isPrefetching)) return URGENT_CHECK_INTERVAL_MS;
     const areCommandsWaiting = this.reserve.hasBacklog || this.checkpoints.isWaitingForFollower;
-    return this.#hasChanges || areCommandsWaiting ? CHECK_INTERVAL_MS : IDLE_CHECK_INTERVAL_MS;
+    const isAwaited = areCommandsWaiting || this.#log.hasRetiredSegments;
+    return this.#hasChanges || isAwaited ? CHECK_INTERVAL_MS : IDLE_CHECK_INTERVAL_MS;
   }
 
   // Prefetches message bodies that will be needed soon, and evicts others to keep all shards within the budget.

@@ -6,7 +6,7 @@ import type { Field } from '../../../encoding/fields.js';
 import { CallbackTimer, type TimerHeap, UNSET_SLOT } from '../../../platform/timer-heap.js';
 import { OPERATIONS } from '../../../schema/operations.js';
 
-/** Shorter than the 4 s that `compact --purge` waits for running uploads before it writes its checkpoints. */
+/** Shorter than the 4 s that `compact --purge` waits before it writes its first checkpoint (`PURGE_DELAY_MS`). */
 export const IDLE_CONFIRM_MS = 2000;
 
 const OPERATIONS_WITH_TEXT: ReadonlySet<number> = new Set(

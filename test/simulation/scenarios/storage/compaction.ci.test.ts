@@ -58,6 +58,18 @@ describe('compaction', () => {
     expect((await compact('n1')).after?.store).to.be.below(BACKLOG_BYTES / 10);
   });
 
+  it('waits for late deletions only as long as the client has not waited yet', async () => {
+    const secondsFor = async (argument: object) => {
+      const startedAt = cluster.time.now();
+      expect(await compact('n1', argument)).to.include({ error: null });
+      return Math.floor((cluster.time.now() - startedAt) / 1000);
+    };
+    const seconds: number[] = [];
+    for (const purge of [false, true])
+      for (const waited_ms of [0, 3000, 4000]) seconds.push(await secondsFor({ purge, waited_ms }));
+    expect(seconds).to.deep.equal([1, 0, 0, 4, 1, 0]);
+  });
+
   it('refuses if the copy does not fit, and takes no disk space', async () => {
     const { faults } = cluster.disk('n2');
     faults.setFreeSpace(BACKLOG_BYTES / 2);
@@ -137,6 +149,19 @@ describe('compaction', () => {
       expect(chunkCounts()).to.deep.equal([3, 3, 3]);
       expect(await files.find('removed', 'n1', 2)).to.equal(null);
       expect(await files.get('kept', 'n2')).to.deep.equal(KEPT);
+    });
+
+    it('waits for running uploads on all nodes at the same time after `purge_files`', async () => {
+      const startedAt = cluster.time.now();
+      for (const node of cluster.ids) expect(await request('purge_files', node)).to.be.above(2 * FILE_BYTES);
+      await cluster.advance(3000);
+      expect(chunkCounts()).to.deep.equal([6, 6, 6]);
+      for (const node of cluster.ids) {
+        const waited_ms = Math.floor(cluster.time.now() - startedAt);
+        expect(await compact(node, { purge: true, waited_ms })).to.include({ error: null });
+      }
+      expect(chunkCounts()).to.deep.equal([3, 3, 3]);
+      expect(cluster.time.now() - startedAt).to.be.below(6000);
     });
 
     it('fails and reports the space that is still used, if the disk is too full to rewrite a pack', async () => {

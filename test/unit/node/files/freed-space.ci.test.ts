@@ -46,6 +46,14 @@ class Fixture {
     this.#collector.collect(done);
   }
 
+  findGarbage(): boolean | undefined {
+    let result: boolean | undefined;
+    const isKept = (chunk: ChunkHash) => this.kept.has(chunk);
+    this.#collector.findGarbage(isKept, (mayHaveGarbage) => (result = mayHaveGarbage));
+    this.time.runAllDeferred();
+    return result;
+  }
+
   /** Runs a purge, during which an upload uses the chunks in `kept`. */
   purge(): void {
     const host: ChunkReclaimerHost = {
@@ -72,6 +80,18 @@ class Fixture {
     return hashChunk(data);
   }
 }
+
+describe('a search for garbage', () => {
+  it('finds a chunk that is stored or still being written, unless that is in use, and deletes nothing', () => {
+    const fixture = new Fixture();
+    fixture.time.runAllDeferred();
+    const found = [fixture.findGarbage()];
+    fixture.writePack(1);
+    found.push(fixture.findGarbage(), fixture.findGarbage());
+    for (const chunk of fixture.store.hashes()) fixture.kept.add(chunk);
+    expect([...found, fixture.findGarbage(), fixture.store.chunkCount]).to.deep.equal([false, true, true, false, 2]);
+  });
+});
 
 describe('a garbage collection', () => {
   it('frees the space of its garbage at any moment of a merge of small packs', () => {
