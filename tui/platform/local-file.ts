@@ -14,6 +14,8 @@ import { createTempName } from './temp-files.js';
 
 const openFd = promisify(openCallback) as (file: string, flags: number) => Promise<number>;
 
+const SYNC_INTERVAL_BYTES = 1 << 20;
+
 export interface LocalDestination {
   readonly file: string;
   readonly existing: Stats | undefined;
@@ -57,13 +59,15 @@ async function followSymlinks(file: string): Promise<string> {
   return followSymlinks(isAbsolute(target) ? target : `${await realpath(dirname(file))}/${target}`);
 }
 
-interface SaveOptions {
+export interface SaveOptions {
   /** File permissions. Default: those of the replaced file, or else those that the umask gives. */
   readonly mode?: number;
   /** Runs when the data is complete, and returns the path to save it as. If it rejects, nothing is replaced. */
   choosePath?(): Promise<string>;
   /** If false, the caller must sync the directory to make the file's name durable. Default: true. */
   readonly syncsDirectory?: boolean;
+  /** Receives each piece once a regular file no longer needs it. Never called for a pipe or device. */
+  readonly onWritten?: ((piece: Buffer) => void) | undefined;
 }
 
 /** Saves and returns the stream; replaces a file atomically and durably. @throws ConcordError LOCAL_FILE, CANCELLED */
@@ -71,7 +75,7 @@ export async function saveToDestination<S extends Readable>(
   read: () => S,
   destination: LocalDestination,
   signal: AbortSignal | undefined,
-  { mode, choosePath, syncsDirectory = true }: SaveOptions = {},
+  { mode, choosePath, syncsDirectory = true, onWritten }: SaveOptions = {},
 ): Promise<S> {
   const { file, existing, isStream } = destination;
   if (isStream) {
@@ -86,9 +90,11 @@ export async function saveToDestination<S extends Readable>(
   let stream: S;
   let path: string;
   try {
-    const handle = await createTempFile(tempFile, existing, mode);
-    stream = read();
-    await pipeline(stream, handle.createWriteStream({ flush: true }));
+    {
+      await using handle = await createTempFile(tempFile, existing, mode);
+      stream = read();
+      await writeDurably(stream, handle, onWritten);
+    }
     path = (await choosePath?.()) ?? file;
     await rename(tempFile, path);
   } catch (error) {
@@ -101,6 +107,34 @@ export async function saveToDestination<S extends Readable>(
   }
   if (syncsDirectory) syncSavedFile(path);
   return stream;
+}
+
+/**
+ * Writes and syncs the pieces. A large file is also synced in the background, because one large sync at the end would
+ * stall every other sync on that disk, such as those of a node's Raft log.
+ */
+export async function writeDurably(
+  pieces: AsyncIterable<Buffer>,
+  file: Pick<FileHandle, 'writeFile' | 'sync'>,
+  onWritten?: SaveOptions['onWritten'],
+): Promise<void> {
+  let unsyncedBytes = 0;
+  let isSyncing = false;
+  let lastSync = Promise.resolve();
+  for await (const piece of pieces) {
+    await file.writeFile(piece);
+    unsyncedBytes += piece.length;
+    onWritten?.(piece);
+    if (unsyncedBytes < SYNC_INTERVAL_BYTES || isSyncing) continue;
+    // The system reports a failed write to only one sync.
+    await lastSync;
+    [unsyncedBytes, isSyncing] = [0, true];
+    lastSync = file.sync();
+    const onEnded = () => (isSyncing = false);
+    lastSync.then(onEnded, onEnded);
+  }
+  await lastSync;
+  await file.sync();
 }
 
 /** Creates a file with the permissions of the file that it will replace, so that partial data is not exposed. */

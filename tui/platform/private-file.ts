@@ -5,7 +5,7 @@ import { constants, gunzipSync } from 'node:zlib';
 import { checkSameCluster, HEADER_READ_BYTES, hasBackupMagic } from '../../protocol/backup/backup-format.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { describeSystemError } from '../../protocol/platform/system-error.js';
-import { type LocalDestination, saveToDestination } from './local-file.js';
+import { type LocalDestination, type SaveOptions, saveToDestination } from './local-file.js';
 
 interface FileKind {
   readonly name: string;
@@ -27,7 +27,7 @@ export const RECORDING_FILE: FileKind = {
   },
 };
 
-interface PrivateFileOptions {
+interface PrivateFileOptions extends Pick<SaveOptions, 'onWritten'> {
   readonly kind: FileKind;
   readonly force: boolean;
   /** The identity of the cluster that a backup is of. Not even `force` replaces a backup that may be of another. */
@@ -52,7 +52,7 @@ export async function savePrivateFile(
   await check(destination.file);
   // Check again before the rename: a backup can take hours, during which another file can take its name.
   const choosePath = () => check(options.choosePath?.() ?? destination.file);
-  await saveToDestination(read, destination, options.signal, { mode: 0o600, choosePath });
+  await saveToDestination(read, destination, options.signal, { mode: 0o600, choosePath, onWritten: options.onWritten });
 }
 
 async function checkReplaceable(file: string, options: PrivateFileOptions): Promise<void> {
