@@ -304,6 +304,12 @@ export class ChunkStore {
     if (pack.liveChunks > 0) this.#moveChunksOutOf([pack], () => {});
   }
 
+  /** Returns the size of a stored chunk in bytes, including the part that it shares with a parent chunk. */
+  sizeOf(chunk: ChunkHash): number | undefined {
+    const location = this.#index.get(chunk);
+    return location && location.length + (location.prefix?.parentBytes ?? 0);
+  }
+
   /** Returns the name of the pack file that holds a chunk, and the offset and length of the chunk's bytes. */
   locate(chunk: ChunkHash): { readonly file: string; readonly offset: number; readonly bytes: number } | undefined {
     const location = this.#index.get(chunk);

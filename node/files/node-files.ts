@@ -105,6 +105,8 @@ export class NodeFiles {
   readonly reclaimer: ChunkReclaimer;
   readonly eraser: ChunkEraser;
   readonly backupPins: BackupPins;
+  /** The number of chunk requests from clients and peers since this process started. */
+  servedCount = 0;
 
   constructor(
     env: Env & { readonly files: FileSystem },
@@ -318,7 +320,9 @@ export class NodeFiles {
   }
 
   /** Serves a chunk request from a client, or from another node acting as a client. */
-  serve(client: Requester, message: ChunkRequest): void {
+  serve(client: Requester, request: ChunkRequest): void {
+    this.servedCount++;
+    const message = request.kind === 'file_stage' ? { ...request, root: hashChunk(request.data) } : request;
     const { correlation } = message;
     const traced = client.traceOf(correlation);
     if (traced !== undefined) this.#replicator.lastStoringPeer = '';

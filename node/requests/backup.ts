@@ -5,10 +5,13 @@ import { LIMITS } from '../../protocol/limits.js';
 import type { Scheduler } from '../../protocol/platform/env.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { HASH_BYTES } from '../../protocol/schema/services/files.js';
+import { CHUNK_BYTES } from '../files/chunks.js';
 import type { NodeFiles } from '../files/node-files.js';
 import type { BackupExporter } from '../replication/checkpoints/backup-exporter.js';
 import type { Replica } from '../replication/replicas/replica.js';
+import { hashToString } from '../services/files/rows.js';
 import { type AdminResponder, type ReplicaSource, requireLeader } from './admin.js';
+import type { BackupPacer } from './backup-pacer.js';
 import { pollUntil } from './poll-until.js';
 
 /** The part of a request's timeout for which an export waits until the rows of deleted data are gone. */
@@ -25,8 +28,10 @@ export class BackupHandler {
   readonly #backups: BackupExporter;
   readonly #host: BackupHost;
   readonly #scheduler: Scheduler;
+  readonly #pacer: BackupPacer;
 
-  constructor(backups: BackupExporter, host: BackupHost, scheduler: Scheduler) {
+  constructor(backups: BackupExporter, host: BackupHost, scheduler: Scheduler, pacer: BackupPacer) {
+    this.#pacer = pacer;
     this.#scheduler = scheduler;
     this.#backups = backups;
     this.#host = host;
@@ -46,12 +51,29 @@ export class BackupHandler {
     if (probe !== undefined) this.#probe(groupField.check(probe), deadline, done);
     else if (group !== undefined) this.#begin(groupField.check(group), deadline, done);
     else if (chunk !== undefined) this.#readChunk(hashField.check(chunk), done);
-    else done(null, this.#backups.next(u53.check(reading), orNull(u53).check(part ?? null)));
+    else this.#readPart(u53.check(reading), orNull(u53).check(part ?? null), done);
+  }
+
+  #readPart(reading: number, part: number | null, done: AdminResponder): void {
+    this.#pacer.schedule(() => {
+      try {
+        const result = this.#backups.next(reading, part);
+        done(null, result);
+        return result.rows.length;
+      } catch (error) {
+        done(error as Error, null);
+        return 0;
+      }
+    });
   }
 
   #readChunk(hash: Buffer, done: AdminResponder): void {
-    // A node with a full disk gets a peer's chunk together with the error that it could not store it.
-    this.#host.files.readChunk(hash, (error, data) => done(data === null ? error : null, data));
+    const { files } = this.#host;
+    this.#pacer.schedule(() => {
+      // A node with a full disk gets a peer's chunk together with the error that it could not store it.
+      files.readChunk(hash, (error, data) => done(data === null ? error : null, data));
+      return files.store.sizeOf(hashToString(hash)) ?? CHUNK_BYTES;
+    });
   }
 
   #probe(group: string, deadline: number, done: AdminResponder): void {

@@ -187,7 +187,7 @@ export function buildNodeState(sources: StatusSources): NodeState {
     files: leadsCoordination ? groups.files.recentFiles() : [],
     file_copies: sources.files.copies,
     erasure_delay: sources.files.eraser.delay,
-    served: groups.commandCounts.applicationTotal + groups.readCounts.applicationTotal + cache.servedCount,
+    served: countServedRequests(sources),
     clocks: network.members.clocks.findWrongClocks(network.members.allIds()),
     certificate_ends: isExpiring ? expiresAt : null,
     ...(env.certificate && { certificate_expired: describeExpiredCertificate(sources) !== null }),
@@ -363,6 +363,10 @@ export function describeLag(isRepairing: boolean, replicas: readonly ReplicaProg
 
 export function describeGroups([first, ...others]: readonly string[]): string {
   return `Raft group ${first}${others.length === 0 ? '' : ` and ${others.length} more`}`;
+}
+
+export function countServedRequests({ groups, cache }: Pick<StatusSources, 'groups' | 'cache'>): number {
+  return groups.commandCounts.applicationTotal + groups.readCounts.applicationTotal + cache.servedCount;
 }
 
 /** Returns the replicas on which the node's readiness depends. */

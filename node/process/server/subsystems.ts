@@ -33,6 +33,7 @@ import { AdminHandler } from '../../requests/admin.js';
 import { isRestricted } from '../../requests/admin-permissions.js';
 import { AuditLog } from '../../requests/audit.js';
 import { BackupHandler } from '../../requests/backup.js';
+import { BackupPacer } from '../../requests/backup-pacer.js';
 import { handleCertificateRequest } from '../../requests/certificate.js';
 import { CommandHandler, type CommandHost } from '../../requests/commands.js';
 import { Compactor } from '../../requests/compaction.js';
@@ -60,7 +61,7 @@ import { reportLoads } from '../monitoring/load-report.js';
 import { MessageRecorder } from '../monitoring/message-recorder.js';
 import type { MetricsRegistry } from '../monitoring/metrics.js';
 import { createNodeMetrics } from '../monitoring/node-metrics.js';
-import { buildNodeState, listSessions } from '../monitoring/node-status.js';
+import { buildNodeState, countServedRequests, listSessions } from '../monitoring/node-status.js';
 import type { PendingSyncs } from '../monitoring/pending-syncs.js';
 import { QuorumProbe } from '../monitoring/quorum-probe.js';
 import { buildQuorumReport } from '../monitoring/quorum-report.js';
@@ -387,7 +388,7 @@ export class Subsystems {
 
   #createAdmin(): AdminHandler {
     const { now, wake, replica, notLeaderError, reportException, groups, integrity, stateStorage, options, env } = this;
-    const backup = new BackupHandler(stateStorage.backupExporter, this, env.scheduler);
+    const backup = new BackupHandler(stateStorage.backupExporter, this, env.scheduler, this.#createBackupPacer());
     const invitations = new InvitationHandler(this);
     return new AdminHandler({
       self: options.id,
@@ -461,6 +462,23 @@ export class Subsystems {
           this.handlers.event('fault', { word: command, faults: options.faults?.activeFaults() });
         this.notifyStatusChanged();
       },
+    });
+  }
+
+  #createBackupPacer(): BackupPacer {
+    const { scheduler } = this.env;
+    return new BackupPacer({
+      scheduler: {
+        now: this.now,
+        defer: (task) => scheduler.defer(() => this.isHalted || task()),
+        after: (delay_ms, task) => scheduler.after(delay_ms, () => this.isHalted || task()),
+      },
+      countClientRequests: () =>
+        // A follower serves no commands, but their commits can wait for it.
+        [...this.groups.replicas()].reduce(
+          (sum, { raft }) => sum + raft.log.last,
+          countServedRequests(this) + this.files.servedCount,
+        ),
     });
   }
 

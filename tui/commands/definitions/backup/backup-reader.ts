@@ -1,10 +1,10 @@
 /** Reads the state of a running cluster and encodes it as a backup archive. */
-import { setTimeout as sleep } from 'node:timers/promises';
 import { ChunkCollector, type FileRoot, type MissingContents } from '../../../../protocol/backup/backup-chunks.js';
 import { BackupWriter, RECORD_KIND } from '../../../../protocol/backup/backup-format.js';
 import type { BackupGaps } from '../../../../protocol/backup/backup-gaps.js';
 import type { Cluster } from '../../../../protocol/client/index.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
+import { freeMemory } from '../../../../protocol/encoding/free-memory.js';
 import { COORDINATION_GROUP } from '../../../../protocol/schema/routing.js';
 import type { CommandCall } from '../../../connection/command-call.js';
 import { advice, suggest } from '../../../syntax/advice.js';
@@ -12,10 +12,6 @@ import { ProgressMeter } from '../progress-meter.js';
 import { BackupError } from './backup-error.js';
 import { BackupRequester, type FilesExport } from './backup-requester.js';
 
-/** Backups are throttled so that they do not slow down client commands. */
-const BACKUP_BYTES_PER_S_MAX = 24 << 20;
-/** After a pause, such as a long checkpoint, a backup makes up for at most this much time. */
-const CATCH_UP_MS_MAX = 100;
 /** The coordination group is exported at most this often, so that a backup ends even if files are purged constantly. */
 const COORDINATION_EXPORTS_MAX = 10;
 
@@ -30,7 +26,7 @@ interface BackupPartResponse {
   readonly half_restored?: readonly string[];
 }
 
-/** A record of the archive that is not yet encoded. */
+/** A record of the archive that is not yet encoded. It is the only holder of its body. */
 type PendingRecord = readonly [kind: number, body: Buffer];
 
 export class ClusterBackupReader {
@@ -48,8 +44,6 @@ export class ClusterBackupReader {
   readonly #takenAt = Date.now();
   readonly #collector = new ChunkCollector((hash) => this.#requester.readChunk(hash, this.#filesExport));
   readonly #meter = new ProgressMeter(performance.now());
-  /** The monotonic time in ms until which the rate limit is used up. */
-  #throttledUntil = 0;
   #filesExport: FilesExport | undefined;
 
   constructor(cluster: Cluster, call: CommandCall, allowsMissingShards: boolean) {
@@ -88,6 +82,7 @@ export class ClusterBackupReader {
     return this.#requester.waitForIdentity();
   }
 
+  /** The caller becomes the only holder of each piece. */
   async *readArchive(identity: string): AsyncGenerator<Buffer, void, undefined> {
     const shards = this.#cluster.groups.filter((group) => group !== COORDINATION_GROUP);
     yield this.#count(this.#writer.begin(identity, shards.length));
@@ -95,12 +90,12 @@ export class ClusterBackupReader {
     const { secretTemplate } = this.#call;
     if (secretTemplate !== null) yield this.#count(this.#writer.addTlsName(secretTemplate.tls_name));
     for (const shard of shards) {
-      for await (const record of this.#readGroup(shard, [])) yield this.#count(this.#writer.add(...record));
+      for await (const record of this.#readGroup(shard, [])) yield this.#encode(record);
       if (this.#missingShards.includes(shard)) yield this.#count(this.#writer.addMissingShard(shard));
       else this.groups++;
     }
     // Read the coordination group last, so that it includes every session and lock that the shards refer to.
-    for await (const record of this.#readFilesAndCoordination()) yield this.#count(this.#writer.add(...record));
+    for await (const record of this.#readFilesAndCoordination()) yield this.#encode(record);
     this.groups++;
     yield this.#count(this.#writer.end());
   }
@@ -117,7 +112,6 @@ export class ClusterBackupReader {
       for await (const record of this.#readGroup(COORDINATION_GROUP, files)) records.push(record);
       const missedBefore = this.missing.chunks;
       for await (const chunk of this.#collector.collect(files)) {
-        await this.#throttle(chunk);
         this.chunks++;
         yield [RECORD_KIND.chunk, chunk];
       }
@@ -150,23 +144,23 @@ export class ClusterBackupReader {
     const { reading, head } = response.value as BackupStartResponse;
     if (group === COORDINATION_GROUP) this.#filesExport = { node: response.node, reading };
     yield [RECORD_KIND.group, encode([group, head])];
-    for (let part = 0; ; part++) {
-      const reply = (await this.#requester.read({ reading, part }, response.node)) as BackupPartResponse;
-      const { rows, files: partFiles, half_restored = [] } = reply;
+    const readPart = (part: number) => this.#requester.read({ reading, part }, response.node);
+    for (let part = 0, next = readPart(part); ;) {
+      const { rows, files: partFiles, half_restored = [] } = (await next) as BackupPartResponse;
       for (const queue of half_restored) this.#halfRestoredQueues.push(queue);
-      await this.#throttle(rows);
+      if (rows.length === 0 && partFiles.length === 0) break;
+      // The node reads the next part while this one is written. A failure surfaces in its turn.
+      next = readPart(++part);
+      next.catch(() => {});
       if (rows.length > 0) yield [RECORD_KIND.rows, rows];
-      else if (partFiles.length === 0) break;
       files.push(...partFiles);
     }
   }
 
-  /** Waits as long as needed after receiving `data` to stay below `BACKUP_BYTES_PER_S_MAX`. */
-  async #throttle(data: Buffer): Promise<void> {
-    const now = performance.now();
-    const cost_ms = (data.length / BACKUP_BYTES_PER_S_MAX) * 1000;
-    this.#throttledUntil = Math.max(this.#throttledUntil, now - CATCH_UP_MS_MAX) + cost_ms;
-    if (this.#throttledUntil - now > 1) await sleep(this.#throttledUntil - now);
+  #encode([kind, body]: PendingRecord): Buffer {
+    const piece = this.#writer.add(kind, body);
+    freeMemory(body);
+    return this.#count(piece);
   }
 
   /** Adds `piece` to the size of the archive, and reports progress. */

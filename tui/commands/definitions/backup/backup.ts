@@ -14,6 +14,7 @@ import {
 } from '../../../../protocol/backup/backup-format.js';
 import { type BackupGaps, describeGaps, isIncomplete } from '../../../../protocol/backup/backup-gaps.js';
 import type { Cluster } from '../../../../protocol/client/index.js';
+import { freeMemory } from '../../../../protocol/encoding/free-memory.js';
 import { ConcordError } from '../../../../protocol/errors.js';
 import { isStandardInput, isStandardOutput } from '../../../../protocol/platform/standard-paths.js';
 import type { CommandCall, CommandOutcome } from '../../../connection/command-call.js';
@@ -271,7 +272,7 @@ async function createFileTarget(file: string, force: boolean, call: CommandCall)
     throw new ConcordError('USAGE', `${file} is a terminal: name a file or a pipe`);
   const fd = parseDescriptorPath(file);
   if (fd !== undefined && destination.isStream) prepareDescriptor(fd, file);
-  const options = { kind: BACKUP_FILE, force, signal: call.callOptions(undefined).signal };
+  const options = { kind: BACKUP_FILE, force, onWritten: freeMemory, signal: call.callOptions(undefined).signal };
   return {
     file: destination.file,
     isStream: destination.isStream,
