@@ -71,7 +71,7 @@ describe('fault injection', () => {
       describePlacement: unexpectedCall,
       handleCache: unexpectedCall,
       handleFiles: unexpectedCall,
-      compactor: { start: unexpectedCall, state: null, readReport: () => null },
+      compactor: { start: unexpectedCall, state: null, readReport: () => null, prepareFilePurge: () => 0 },
       wake: () => {},
       onFaultsChanged: (word) => notifications.push(word),
       ...(faults && { faults }),
