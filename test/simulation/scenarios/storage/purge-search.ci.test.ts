@@ -19,8 +19,8 @@ describe('the search during a purge', () => {
   let cluster: SimulatedCluster;
   let client: Cluster;
 
-  const request = async <R>(command: string, argument = {}) =>
-    (await cluster.result(client.admin(command, argument, { node: 'n1' }))).value as R;
+  const request = async <R>(command: string, argument = {}, options = {}) =>
+    (await cluster.result(client.admin(command, argument, { node: 'n1', ...options }))).value as R;
 
   /** `onStep` runs once for each step of the compaction that the client sees. */
   async function purge(onStep = async (_: CompactionState['step']) => {}): Promise<void> {
@@ -146,8 +146,10 @@ describe('the search during a purge', () => {
   });
 
   it('refuses a search that would join a running purge, has no purge, or has an empty text', async () => {
+    // The client retries until its timeout, which must end before the purge does.
+    const options = { timeout_ms: 1000 };
     const codeOf = (argument: object) =>
-      request('compact', { search: 'a', absent: [TEXT], purge: true, ...argument }).catch(({ code }) => code);
+      request('compact', { search: 'a', absent: [TEXT], purge: true, ...argument }, options).catch(({ code }) => code);
     expect([await codeOf({ purge: false }), await codeOf({ absent: [''] })]).to.eql(['INVALID', 'INVALID']);
     await request('compact', { purge: true });
     expect(await codeOf({})).to.equal('RETRY');
