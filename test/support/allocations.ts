@@ -26,5 +26,5 @@ export async function countAllocatedBytes(work: () => unknown): Promise<number> 
 /** The simulated network and disk allocate too, and one allocator of Node.js can call another. */
 function isCalledByProduct(): boolean {
   const caller = new Error().stack?.split('\n')[3] ?? '';
-  return !caller.includes(new URL('..', import.meta.url).pathname) && !caller.includes('node:buffer');
+  return !/\/test\/(simulation|support|unit)\/|node:buffer/.test(caller);
 }
