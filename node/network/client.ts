@@ -52,6 +52,8 @@ export type ReplaceReply = (reply: MessageOf<'reply'>) => MessageOf<'reply'>;
 export interface Requester {
   /** Increases with each new connection, so a higher number identifies a newer connection. */
   readonly number: number;
+  /** For a wrapper from `replaceResponse`: the requester without any such wrapper, which has all capabilities. */
+  readonly unwrapped?: Requester;
   /** The authenticated user. Undefined for nodes and if authentication is disabled, and then everything is allowed. */
   readonly user?: string | undefined;
   readonly login?: Login | null;
@@ -98,6 +100,7 @@ export interface Requester {
 export function replaceResponse(client: Requester, replace: (response: WireMessage) => WireMessage): Requester {
   return {
     number: client.number,
+    unwrapped: client.unwrapped ?? client,
     user: client.user,
     respond: (response, isUnchanged) => client.respond(replace(response), isUnchanged),
     flushIfIdle: () => client.flushIfIdle(),

@@ -38,14 +38,14 @@ export interface BatchChecks {
 
 /**
  * Checks the commands of a batch whose argument is valid. Returns undefined if all of them pass. Otherwise returns the
- * envelope to propose instead, and the client to respond to.
+ * envelope to propose instead, the client to respond to, and the operations of the original commands.
  */
 export function screenBatch(
   client: Requester,
   batch: Envelope,
   { findMember }: BatchKind,
   checks: BatchChecks,
-): { readonly client: Requester; readonly envelope: Buffer } | undefined {
+): { readonly client: Requester; readonly envelope: Buffer; readonly operations: readonly number[] } | undefined {
   const { queues = [], commands = [] } = decodeBatch(batch.body) ?? {};
   let routed: BatchedCommand | undefined;
   const check = (command: BatchedCommand): ConcordError | undefined => {
@@ -80,6 +80,7 @@ export function screenBatch(
         : response,
     ),
     envelope: encodeEnvelope({ ...batch, body: encodeBatch(screened) }),
+    operations: commands.map(([, operation]) => operation),
   };
 }
 

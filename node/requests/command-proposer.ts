@@ -73,13 +73,12 @@ export class CommandProposer {
     const { machine, raft } = replica;
     const notLeader = () => this.#host.notLeaderError(replica);
     const onFailure = (error: ConcordError) => sendFailure(client, correlation, withLeaderHint(error, notLeader));
-    // The client of a rejected command is a wrapper, which must not become the connection of the session.
-    const attachedSession = replacedOperation === 0 ? session : 0;
     const waiter = {
       client,
       correlation,
-      session: attachedSession,
+      session,
       operation: replacedOperation || operation,
+      batchOperations: command.batchOperations,
       arrivedAt,
       reject: onFailure,
     };

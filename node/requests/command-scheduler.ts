@@ -68,6 +68,7 @@ export class CommandScheduler {
     bytes: Buffer,
     replica: Replica,
     replacedOperation = 0,
+    batchOperations?: PendingCommand['batchOperations'],
   ): void {
     const { session, operation, deadline_ms } = envelope;
     const arrivedAt = this.#host.now();
@@ -88,6 +89,7 @@ export class CommandScheduler {
       session,
       operation,
       replacedOperation,
+      batchOperations,
       needsSpace,
       isUnsequenced: isUnsequenced(envelope),
       closedSession,

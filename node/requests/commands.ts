@@ -143,8 +143,8 @@ export class CommandHandler {
     });
     if (screened === undefined) this.scheduler.accept(client, correlation, batch, bytes, replica);
     else {
-      const { client: reporting, envelope: rest } = screened;
-      this.scheduler.accept(reporting, correlation, decodeEnvelope(rest), rest, replica, batch.operation);
+      const { client: reporting, envelope: rest, operations } = screened;
+      this.scheduler.accept(reporting, correlation, decodeEnvelope(rest), rest, replica, 0, operations);
     }
   }
 

@@ -11,6 +11,8 @@ export interface PendingCommand {
   readonly operation: number;
   /** The operation of the rejected command that this `lane.void` replaces, or 0. */
   readonly replacedOperation: number;
+  /** For a batch in which `lane.void` replaces a rejected command: the operations that the client has sent. */
+  readonly batchOperations?: readonly number[] | undefined;
   readonly needsSpace: boolean;
   readonly isUnsequenced: boolean;
   /** The session that this command closes, or 0. */

@@ -57,6 +57,8 @@ export interface CommandWaiter {
   readonly correlation: number;
   readonly session: number;
   readonly operation: number;
+  /** The operations under which the commands of a batch are counted. Default: those in the log entry. */
+  readonly batchOperations?: readonly number[] | undefined;
   readonly arrivedAt: number;
   /** Fails the command. If the error is definite, it was not proposed. Otherwise its outcome is unknown. */
   reject(error: ConcordError): void;
@@ -612,7 +614,9 @@ export class Replica {
       const parts = applied.outcome.form === 'result' ? applied.outcome.batch?.parts : undefined;
       if (parts === undefined) this.counts.commands.increment(waiter.operation, OUTCOME_COUNTERS[applied.outcome.form]);
       else
-        for (const part of parts) this.counts.commands.increment(part.operation, OUTCOME_COUNTERS[part.outcome.form]);
+        parts.forEach(({ operation, outcome }, i) => {
+          this.counts.commands.increment(waiter.batchOperations?.[i] ?? operation, OUTCOME_COUNTERS[outcome.form]);
+        });
       this.#countIfFenced(applied.outcome);
       this.counts.commandLatency.recordMs(now - waiter.arrivedAt);
       if (applied.outcome.form !== 'pending' && this.#host.slowestCommands.isSlowEnough(now - waiter.arrivedAt, now))

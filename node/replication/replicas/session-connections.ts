@@ -14,7 +14,7 @@ export class SessionConnections {
 
   /** Keeps the newest connection, because a command from an older connection can be read after one from a newer one. */
   add(session: number, client: Requester): void {
-    if (client.number >= (this.get(session)?.number ?? 0)) this.#clients.set(session, client);
+    if (client.number >= (this.get(session)?.number ?? 0)) this.#clients.set(session, client.unwrapped ?? client);
   }
 
   delete(session: number): void {
