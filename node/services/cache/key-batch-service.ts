@@ -6,11 +6,7 @@ import {
   KEY_BATCH_SERVICE,
   toMemberSequence,
 } from '../../../protocol/schema/services/key-batches.js';
-import {
-  decodeBatch,
-  QUEUE_BATCH_SERVICE,
-  VOID_COMMAND,
-} from '../../../protocol/schema/services/queues/queue-batches.js';
+import { decodeBatch, VOID_COMMAND } from '../../../protocol/schema/services/queues/queue-batches.js';
 import { combineOutcomes, NO_SUCH_NAME, NOT_BATCHABLE, rejectOversized, voidOutcomeOf } from '../../engine/batches.js';
 import { hasBudget } from '../../engine/entry-budget.js';
 import { rejectMalformed } from '../../engine/operation-dispatcher.js';
@@ -26,10 +22,8 @@ import {
   rejection,
 } from '../../engine/service.js';
 import type { LineArbiter } from './line-arbiter.js';
-import { decodeLineRequest, type LineRequest } from './line-request.js';
+import { decodeLineRequest } from './line-request.js';
 
-/** A batch's result drops the details of errors beyond its limit. The rest of that limit is for the error messages. */
-const CONFLICT_BYTES_MAX = QUEUE_BATCH_SERVICE.limits.batch_error_bytes_max.value / 4;
 const INVALID_KEY = rejection('INVALID', KEY_NAMING.rule);
 const MALFORMED_WRITE = rejectMalformed('a command of line.batch');
 
@@ -48,7 +42,6 @@ export class KeyBatchService implements GroupService<typeof KEY_BATCH_SERVICE> {
 
   #runAll({ keys, commands }: FieldsOf<'line.batch'>, batch: Command, at: Position, effects: Effects): CommandPart[] {
     const { session } = batch;
-    let conflictBytes = 0;
     const run = (name: string | undefined, operation: number, body: Buffer, position: number): Outcome => {
       if (operation === VOID_COMMAND.operation) return voidOutcomeOf(body);
       const declared = findBatchableWrite(operation);
@@ -58,12 +51,8 @@ export class KeyBatchService implements GroupService<typeof KEY_BATCH_SERVICE> {
       const command: Command = { session, lane: toMemberSequence(batch.lane, position), operation, name, body };
       const request = decodeLineRequest(command);
       if (request === undefined) return MALFORMED_WRITE;
-      const valueBytes = isConditional(request) ? (this.#arbiter.directory.keys.valueBytesOf(name) ?? 0) : 0;
-      if (!hasBudget(at, position) || conflictBytes + valueBytes > CONFLICT_BYTES_MAX)
-        return this.#arbiter.defer(command, at, effects);
-      const outcome = this.#arbiter.request(request, command, at, effects);
-      if (outcome.form === 'rejection') conflictBytes += valueBytes;
-      return outcome;
+      if (!hasBudget(at, position)) return this.#arbiter.defer(command, at, effects);
+      return this.#arbiter.request(request, command, at, effects);
     };
     return commands.map(([key, operation, body], position) => ({
       operation,
@@ -77,8 +66,4 @@ function readKeyBatch(body: Buffer): FieldsOf<'line.batch'> | undefined {
   const { value: writes_max } = KEY_BATCH_SERVICE.limits.batch_writes_max;
   if (batch === undefined || Math.max(batch.queues.length, batch.commands.length) > writes_max) return undefined;
   return { keys: batch.queues, commands: batch.commands };
-}
-
-function isConditional(request: LineRequest): boolean {
-  return 'write' in request && 'condition' in request.write && request.write.condition !== null;
 }

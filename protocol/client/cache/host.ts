@@ -539,6 +539,8 @@ export class CacheHost<R> implements ClientService {
       name: key,
       body,
       fence: '',
+      // The error of a conflict must have the key's value, for which the result of a batch may have no room.
+      isUnbatched: 'condition' in change && change.condition !== null,
       tracer: this.#handlers.traceFor?.(key),
       toResult,
     };

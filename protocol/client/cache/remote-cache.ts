@@ -546,7 +546,13 @@ export class RemoteCache<T> implements CacheReads<T> {
     this.flushIncrements();
     const shard = this.#shardFor(key);
     if (name === 'line.bind') this.#groupsWithEphemeralKeys.add(shard.group);
-    return this.#connection.request(shard, name, change, toCallOptions(resolved), { toResult: fullResponse });
+    // The error of a conflict must have the key's value, for which the result of a batch may have no room.
+    const isUnbatched =
+      name === 'line.update' || (name === 'line.write' && hasCondition(change as ArgumentOf<'line.write'>));
+    return this.#connection.request(shard, name, change, toCallOptions(resolved), {
+      toResult: fullResponse,
+      isUnbatched,
+    });
   }
 
   #createUpdateTarget(key: string, durability: Durability): UpdateTarget {
@@ -689,4 +695,8 @@ function decodeWriteResult({ value, node }: CallResponse): WriteResult {
   if (typeof version === 'number')
     return { version, state: state ?? 'I', durability: state === undefined ? 'quorum' : 'memory' };
   throw new ConcordError('INTERNAL', `node ${node} sent a response to a cache write without a version`);
+}
+
+function hasCondition([, , condition]: ArgumentOf<'line.write'>): boolean {
+  return condition !== null;
 }

@@ -124,6 +124,7 @@ export class CommandBatcher implements BatchOwner {
   }
 
   onFinished(batch: BatchCall): void {
+    this.#pipeline.pacer.onFinished(batch);
     this.#writeRound.onFinished(batch);
   }
 

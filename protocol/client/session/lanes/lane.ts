@@ -38,6 +38,7 @@ import {
 import type { Session } from '../session.js';
 import type { CallResponse } from '../types.js';
 import { type BatchingLane, CommandBatcher } from './command-batcher.js';
+import { DeferredWrites } from './deferred-writes.js';
 import { canReturnUserData, IdleConfirmation } from './idle-confirmation.js';
 import type { IterationEnd } from './iteration-end.js';
 import { CommandPipeline } from './pipeline.js';
@@ -68,6 +69,7 @@ export class Lane implements BatchingLane {
   /** The Raft group has received confirmation of the responses to all sequence numbers up to this one. */
   #confirmedUpTo = 0;
   readonly #batcher: CommandBatcher;
+  readonly #deferredWrites = new DeferredWrites();
   #submitBatch: (() => void) | undefined;
   #batchQueueName = '';
   /** The listeners of `beforeNextCommand`, by shard key: the part of a queue's name that selects the shard. */
@@ -80,7 +82,12 @@ export class Lane implements BatchingLane {
     this.#session = session;
     this.#links = session.queries.links;
     this.#timers = session.queries.timers;
-    this.#pipeline = new CommandPipeline(group, session, (call, error) => this.#rejectCall(call, error));
+    this.#pipeline = new CommandPipeline(
+      group,
+      session,
+      (call, error) => this.#rejectCall(call, error),
+      () => this.#unconfirmed.size,
+    );
     this.#unsequenced = new UnsequencedCommands(group, this.#links, this.#timers, this.#pipeline);
     this.#batcher = new CommandBatcher(this, this.#pipeline, session, iterationEnd, writeRound);
     this.#unconfirmed = new UnconfirmedOutcomes(this.#timers, {
@@ -244,6 +251,7 @@ export class Lane implements BatchingLane {
     this.#unsequenced.clear();
     this.#idleConfirmation.clear();
     this.#withheldDeliveries.clear();
+    this.#deferredWrites.clear();
     this.#confirmedUpTo = 0;
     for (const call of calls) {
       call.reject(callError(code, call, message, withheldDetails(call)));
@@ -262,14 +270,15 @@ export class Lane implements BatchingLane {
   }
 
   /**
-   * Abandons each call that is in a wait queue or would acquire a message, lock or permit. Other calls continue.
-   * Returns true if a caller was still waiting for an abandoned call.
+   * Abandons each call that is in a wait queue or would acquire a message, lock or permit. Other calls continue, and
+   * so do deferred writes. Returns true if a caller was still waiting for an abandoned call.
    */
   abandonAcquisitions(reason: AbandonReason): boolean {
     this.#flushBatch();
     let hasCaller = false;
     for (const call of this.#listCalls()) {
       if (call === undefined || !(call.releasesLateResult || call.stage === 'pending')) continue;
+      if (this.#deferredWrites.has(call)) continue;
       hasCaller ||= !call.isSettled && !call.isInternal;
       this.abandon(call, reason);
     }
@@ -367,7 +376,10 @@ export class Lane implements BatchingLane {
     return !this.#pipeline.isResendDue(call) && !this.#withheldDeliveries.has(call);
   }
 
-  /** Confirms received results. Resolves when all commands have responses, or if the Raft group is unreachable. */
+  /**
+   * Confirms received results. Resolves when all commands have responses and all deferred writes have outcomes, or if
+   * the Raft group is unreachable.
+   */
   drain(): Promise<void> {
     if (this.#batcher.close()) this.trySend();
     const { route, sessionId, sendQueue, window } = this.#pipeline;
@@ -375,7 +387,8 @@ export class Lane implements BatchingLane {
     const isReachable = hasCalls
       ? this.#links.firstAvailable() !== undefined
       : sessionId > 0 && route.leader !== undefined;
-    return isReachable ? new Promise((resolve) => this.#unconfirmed.flush(hasCalls, resolve)) : Promise.resolve();
+    if (!isReachable) return Promise.resolve();
+    return new Promise((resolve) => this.#unconfirmed.flush(hasCalls, () => this.#deferredWrites.whenEmpty(resolve)));
   }
 
   onResponse(call: Call, response: NodeResponse, link: Link): void {
@@ -586,6 +599,7 @@ export class Lane implements BatchingLane {
   #onPending(call: Call, response: MessageOf<'pending'>, link: Link): void {
     if (call.stage === 'numbered') {
       this.#pipeline.markPending(call);
+      this.#deferredWrites.onPending(call);
       call.body = toOwned(call.body);
     } else if (call.isVoided) {
       this.#pipeline.route.backOff();
@@ -601,6 +615,7 @@ export class Lane implements BatchingLane {
       const call = member ?? new Call(this, CANCELLED_MEMBER, this.#timers.now(), { node: '', isInternal: true });
       call.body = toOwned(call.body);
       this.#pipeline.addPendingMember(call, sequence, batch);
+      this.#deferredWrites.onPending(call);
       if (member === undefined) this.#pipeline.voidCall(call);
       else this.#reportWait(call, link);
     }
@@ -684,6 +699,7 @@ export class Lane implements BatchingLane {
   #complete(call: Call, confirmsNow = false): void {
     if (call.stage === 'pending') this.#pipeline.pendingBySequence.delete(call.sequence);
     else this.#pipeline.window.remove(call);
+    this.#deferredWrites.delete(call);
     // If the call waited or lost a response, the Raft group may keep its outcome until the client confirms receipt.
     if ((call.stage === 'pending' || call.isInDoubt) && !confirmsNow) this.#unconfirmed.add(call.sequence);
     call.markDone();

@@ -10,6 +10,7 @@ import type { SendBlocker } from '../../links/links.js';
 import type { Call, CallKind } from '../calls/call.js';
 import { callError } from '../calls/call-errors.js';
 import type { Session } from '../session.js';
+import { BatchPacer } from './batch-pacer.js';
 import { FlowWindow } from './flow-window.js';
 import { LeaderRoute } from './leader-route.js';
 import { SendQueue } from './send-queue.js';
@@ -35,6 +36,7 @@ export class CommandPipeline {
   readonly route: LeaderRoute;
   readonly sendQueue = new SendQueue();
   readonly window = new SendWindow();
+  readonly pacer: BatchPacer;
   /** Calls that wait in the cluster, for example for a lock, and get their outcome later, by sequence number. */
   readonly pendingBySequence = new Map<number, Call>();
   /** The current session id, or 0 if no session is open, in which case nothing is sent. */
@@ -61,7 +63,13 @@ export class CommandPipeline {
   readonly #onDrain = () => this.wake();
 
   /** `rejectCall` is called for a call that cannot be sent in time, or to the node that its caller chose. */
-  constructor(group: string, session: Session, rejectCall: (call: Call, error: ConcordError) => void) {
+  constructor(
+    group: string,
+    session: Session,
+    rejectCall: (call: Call, error: ConcordError) => void,
+    countUnconfirmed: () => number,
+  ) {
+    this.pacer = new BatchPacer(() => this.pendingBySequence.size + countUnconfirmed());
     this.#group = group;
     this.#clientSession = session;
     this.#timers = session.queries.timers;
@@ -91,6 +99,12 @@ export class CommandPipeline {
       if (this.#isTooLate(call, now_ms)) {
         this.#shedAt_ms = now_ms;
         this.#rejectCall(call, callError(OVERLOAD.code, { subject: call.subject, isDefinite: true }, OVERLOAD.message));
+        continue;
+      }
+      if (this.pacer.mustSplit(call)) {
+        const members = call.unpack(false);
+        this.sendQueue.drop(call);
+        this.sendQueue.unshift(members);
         continue;
       }
       const link = this.route.chooseLink(call);
@@ -269,7 +283,7 @@ export class CommandPipeline {
 
   #nextNewCall(): Call | undefined {
     const call = this.#isOverloaded ? this.sendQueue.peekFairly() : this.sendQueue.peek();
-    if (call !== undefined && !this.window.isFull && this.#fitsFlow(call)) return call;
+    if (call !== undefined && !this.window.isFull && this.pacer.hasRoomFor(call) && this.#fitsFlow(call)) return call;
     this.#isLimitedByLink = false;
     if (call === undefined) this.#limitedSince_ms = Number.POSITIVE_INFINITY;
     else if (this.#limitedSince_ms === Number.POSITIVE_INFINITY) this.#limitedSince_ms = this.#timers.now();
@@ -307,6 +321,7 @@ export class CommandPipeline {
 
   #send(call: Call, link: Link, now_ms: number): void {
     if (call.stage === 'waiting') {
+      this.pacer.onSending(call);
       this.window.add(call);
       this.#newestSentByKind.set(call.kind, call);
       this.sendQueue.remove(call);

@@ -34,6 +34,10 @@ export class UnconfirmedOutcomes {
     this.#lane = lane;
   }
 
+  get size(): number {
+    return this.#outcomeSequences.size + (this.#sequencesInFlight?.length ?? 0);
+  }
+
   /** Records a received outcome, which needs an explicit `lane.confirm`. */
   add(sequence: number): void {
     if (this.#outcomeSequences.size < UNCONFIRMED_OUTCOMES_MAX) this.#outcomeSequences.add(sequence);

@@ -13,13 +13,22 @@ import { hashSecret } from '../../../../protocol/secrets/secret.js';
 import { OLDEST_PEER_ENTRY_VERSION } from '../../../../protocol/wire/version-floor.js';
 import { patch } from '../../../support/stub.js';
 import { SimulatedCluster } from '../../cluster/cluster.js';
-import { leaderOf, makeLeader, STEP_TIMEOUT_MS } from '../scenario-helpers.js';
+import {
+  EnqueueLoad,
+  leaderOf,
+  makeLeader,
+  runUntilCompacted,
+  SMALL_BUDGETS,
+  STEP_TIMEOUT_MS,
+  waitForConvergence,
+} from '../scenario-helpers.js';
 
 const LONG = { timeout_ms: 30_000 };
 
 describe('client batching of writes of keys', () => {
   let cluster: SimulatedCluster;
   let client: Cluster;
+  let operator: Cluster;
   let logStart: number;
 
   async function start(prepare = () => {}, options: ConstructorParameters<typeof SimulatedCluster>[1] = {}) {
@@ -44,7 +53,7 @@ describe('client batching of writes of keys', () => {
       .entries('s0')
       .slice(logStart)
       .map(({ entry }) => operationNameOf(entry))
-      .filter((name) => ['line.batch', 'line.write', 'line.increment'].includes(name));
+      .filter((name) => ['line.batch', 'line.write', 'line.update', 'line.increment'].includes(name));
   const set = async (key: string, value: unknown, options?: SetOptions) =>
     (await client.cache().set(key, value, options)).version;
   const get = (key: string) => cluster.result(client.cache().get(key));
@@ -63,18 +72,38 @@ describe('client batching of writes of keys', () => {
     return () => cluster.result(holder.command('line.give', [[key, grant, HELD_LINE_STATE.I, 0, null]], { key }));
   }
 
-  it('sends writes from separate callbacks, with any options, as one command', async () => {
+  const SECRET = `ann@sim/${'x'.repeat(43)}`;
+  const allowKeys = (pattern: string) =>
+    cluster.result(operator.command('user.set', ['ann', [['write', 'key', pattern]], 0, hashSecret(SECRET), 0]));
+
+  /** Starts a cluster whose client can write only the keys that begin with `w`. */
+  async function startAsUser(): Promise<void> {
+    await start(() => patch(cluster.network, { hasCertificates: true }));
+    operator = client;
+    await allowKeys('w*');
+    client = await cluster.result(
+      cluster.client('ann', {}, { user: 'ann', secret: () => Buffer.from(SECRET), trust: null }),
+    );
+    await warmUp();
+  }
+
+  /** Returns the distinct error codes of the calls. */
+  const errorsOf = async (calls: Promise<unknown>[]) => [
+    ...new Set((await outcomesOf(...calls)).filter((outcome) => typeof outcome === 'string')),
+  ];
+
+  it('sends writes from separate callbacks, with different options, as one command', async () => {
     await start();
     const cache = client.cache();
     const calls = [
       () => set('a', 1, { expire_ms: 9000, evictable: true, timeout_ms: 700 }),
-      () => set('a', 2, { ifVersion: 0 }),
+      () => set('a', 2),
       () => set('b', 1, { signal: new AbortController().signal }),
       () => cache.increment('c', 5),
       () => cache.delete('b').then(({ version }) => version),
       () => cache.setMany([['d', 1]]),
     ].map((call) => new Promise((resolve) => cluster.processOf('a').defer(() => resolve(call()))));
-    expect(await outcomesOf(...calls)).to.deep.equal([1, 'CONFLICT', 1, 5, 2, undefined]);
+    expect(await outcomesOf(...calls)).to.deep.equal([1, 2, 1, 5, 2, undefined]);
     expect(writeEntries()).to.deep.equal(['line.batch']);
   });
 
@@ -103,6 +132,75 @@ describe('client batching of writes of keys', () => {
       set(key, 1, { ifVersion: 0 }).catch(({ details }: ConcordError) => details['value']),
     );
     expect(await outcomesOf(...calls)).to.deep.equal([large, 'v', large]);
+  });
+
+  it('sends conditional writes alone', async () => {
+    await start();
+    const cache = client.cache();
+    await outcomesOf(set('a', 1), set('b', 1));
+    await outcomesOf(
+      cache.update('a', () => 2),
+      cache.update('b', () => 2),
+    );
+    await outcomesOf(set('c', 1, { ifVersion: 0 }), cache.cas('a', 2, 3), cache.delete('b', { ifVersion: 2 }));
+    expect(writeEntries().join(' ').replaceAll('line.', '')).to.equal('batch update update write write write');
+  });
+
+  it('completes later writes after more conflicts with a large value than a session can leave unconfirmed', async () => {
+    await start();
+    await outcomesOf(set('large', 'x'.repeat(100_000)));
+    const conflicts = errorsOf(Array.from({ length: 300 }, () => set('large', 1, { ifVersion: 0, ...LONG })));
+    const later = Promise.all([set('large', 2, LONG), set('other', 1, LONG)]).catch(({ code }: ConcordError) => code);
+    expect([await conflicts, await outcomesOf(later)]).to.deep.equal([['CONFLICT'], [[2, 1]]]);
+  });
+
+  it('completes the writes that follow conflicts with large values if the client closes', async () => {
+    await start();
+    const keys = Array.from({ length: 16 }, (_, i) => `k${i}`);
+    for (const key of keys) await outcomesOf(set(key, 'x'.repeat(800_000)));
+    const calls = [...keys.map((key) => set(key, 1, { ifVersion: 0 })), set('k9', 2, { ifVersion: 1 })];
+    const outcomes = Promise.all(calls.map((call) => call.catch(({ code }: ConcordError) => code)));
+    await cluster.result(client.close());
+    expect(await outcomes).to.deep.equal([...keys.map(() => 'CONFLICT'), 2]);
+  });
+
+  it('completes a burst of more writes than can wait, if their key is in a near cache', async () => {
+    await start();
+    const reader = await cluster.result(cluster.client('reader'));
+    await outcomesOf(reader.nearCache().get('warm'));
+    expect(await errorsOf(Array.from({ length: 9000 }, (_, i) => set('warm', i, LONG)))).to.deep.equal([]);
+  }).timeout(20_000);
+
+  describe('if the work budget defers writes', () => {
+    beforeEach(() => start(undefined, { limits: { work_rows_max: 1 } }));
+
+    it('completes a burst of more writes than can wait', async () => {
+      expect(
+        await errorsOf(Array.from({ length: 9000 }, (_, i) => set(`k${i}`, i, { timeout_ms: 300_000 }))),
+      ).to.deep.equal([]);
+    }).timeout(30_000);
+
+    for (const [moment, isAnswered] of [
+      ['before', false],
+      ['after', true],
+    ] as const)
+      it(`completes them and a later single write if the client closes ${moment} the response to their batch`, async () => {
+        const versions = Array.from({ length: 41 }, (_, i) => i + 1);
+        const calls = versions.map((version) => set('k', 1, version === 41 ? { ifVersion: 40 } : {}));
+        const outcomes = Promise.all(calls.map((call) => call.catch(({ code }: ConcordError) => code)));
+        if (isAnswered) await outcomesOf(...calls.slice(0, 2));
+        await cluster.result(client.close());
+        expect(await outcomes).to.deep.equal(versions);
+      });
+  });
+
+  it('completes a write that waits for a recall if the client closes', async () => {
+    await start();
+    await hold('held');
+    const held = set('held', 1, LONG).catch(({ code }: ConcordError) => code);
+    await outcomesOf(set('free', 1));
+    await cluster.result(client.close());
+    expect(await held).to.equal(1);
   });
 
   it('completes the other writes while a key is recalled, and keeps the order of the writes of that key', async () => {
@@ -160,6 +258,65 @@ describe('client batching of writes of keys', () => {
     expect(await outcomesOf(held)).to.deep.equal([1]);
   });
 
+  it('gets the outcome of a waiting write if the first command at a new leader is a batch with a forbidden write', async () => {
+    await startAsUser();
+    await makeLeader(cluster, 'n2', 's0');
+    await cluster.advance(500);
+    const release = await hold('w1');
+    const held = set('w1', 1);
+    expect(await outcomesOf(set('secret', 1))).to.deep.equal(['FORBIDDEN']);
+    await release();
+    expect(await outcomesOf(held)).to.deep.equal([1]);
+  });
+
+  it('applies waiting writes once and in order after all nodes have restarted', async () => {
+    await start();
+    const release = await hold('held');
+    const calls = [set('held', 1, LONG), set('held', 2, LONG)];
+    await outcomesOf(set('free', 1));
+    for (const id of cluster.ids) cluster.kill(id);
+    cluster.start(...cluster.ids);
+    await cluster.until(() => leaderOf(cluster) !== '' && pendingCount() === 2, STEP_TIMEOUT_MS);
+    await release();
+    expect(await outcomesOf(...calls)).to.deep.equal([1, 2]);
+    await cluster.advance(100);
+    expect([await get('held'), pendingCount(), writeEntries()[0]]).to.deep.equal([2, 0, 'line.batch']);
+  });
+
+  it('gets the outcomes of waiting writes from a leader that has received them in a snapshot', async () => {
+    await start(undefined, SMALL_BUDGETS);
+    const release = await hold('held');
+    cluster.kill('n3');
+    const calls = [set('held', 1, { timeout_ms: 300_000 }), set('held', 2, { timeout_ms: 300_000 })];
+    await outcomesOf(set('free', 1));
+    expect(writeEntries()).to.deep.equal(['line.batch']);
+    const load = new EnqueueLoad(cluster, await cluster.result(cluster.client('load')));
+    await runUntilCompacted(cluster, load, 'n3', cluster.replica('n1', 's0')?.raft.log.last ?? 0);
+    await load.stop();
+    cluster.start('n3');
+    expect(await waitForConvergence(cluster)).to.equal(true);
+    await makeLeader(cluster, 'n3', 's0');
+    expect([cluster.faultCounts.has('snapshot installed'), pendingCount()]).to.deep.equal([true, 2]);
+    await release();
+    expect(await outcomesOf(...calls)).to.deep.equal([1, 2]);
+    await cluster.advance(100);
+    expect([await get('held'), pendingCount()]).to.deep.equal([2, 0]);
+  });
+
+  it('fails only the waiting write whose permission is revoked', async () => {
+    await startAsUser();
+    const releases = [await hold('w1'), await hold('w2')];
+    const [revoked, kept] = [set('w1', 1, LONG), set('w2', 1, LONG)];
+    await outcomesOf(set('w3', 1));
+    const outcome = revoked.catch(({ code }: ConcordError) => code);
+    await allowKeys('w2');
+    expect(await outcomesOf(outcome)).to.deep.equal(['FORBIDDEN']);
+    for (const release of releases) await release();
+    expect(await outcomesOf(kept, operator.cache().get('w1'))).to.deep.equal([1, undefined]);
+    await cluster.advance(100);
+    expect([writeEntries(), pendingCount()]).to.deep.equal([['line.batch'], 0]);
+  });
+
   it('gets the outcome of a write that has waited, if the response to its batch was lost', async () => {
     await start();
     const release = await hold('held');
@@ -189,13 +346,7 @@ describe('client batching of writes of keys', () => {
   });
 
   it('rejects only the forbidden writes of a batch', async () => {
-    await start(() => patch(cluster.network, { hasCertificates: true }));
-    const secret = `ann@sim/${'x'.repeat(43)}`;
-    await cluster.result(client.command('user.set', ['ann', [['write', 'key', 'w*']], 0, hashSecret(secret), 0]));
-    client = await cluster.result(
-      cluster.client('ann', {}, { user: 'ann', secret: () => Buffer.from(secret), trust: null }),
-    );
-    await warmUp();
+    await startAsUser();
     expect(await outcomesOf(set('w1', 1), set('secret', 1), set('w1', 2))).to.deep.equal([1, 'FORBIDDEN', 2]);
     expect(writeEntries()).to.deep.equal(['line.batch']);
   });
@@ -237,6 +388,16 @@ describe('client batching of writes of keys', () => {
         'NO_SPACE',
       ]);
       expect(writeEntries()).to.deep.equal(['line.batch']);
+    });
+
+    it('counts a rejected write under its own operation', async () => {
+      await start();
+      setPressure(KEY_PRESSURE.noGrowth);
+      await outcomesOf(set('new', 1), set('warm', 3));
+      const rows = cluster.replica('n1', 's0')?.counts.commands.rows();
+      expect(rows?.filter(({ outcome }) => outcome === 'refused')).to.deep.equal([
+        { operation: 'line.write', outcome: 'refused', count: 1 },
+      ]);
     });
 
     it('rejects only the writes that add data if the space ends while their batch waits at the leader', async () => {

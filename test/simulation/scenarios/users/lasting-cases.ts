@@ -207,9 +207,9 @@ export const WAIT_CASES: Partial<Record<OperationName, WaitCase>> = {
     userClient.command('line.write', [encode(1), 0, null], keyOptions(resourceName)),
   ),
   'line.batch': createCacheLineCase(async ({ userClient, resourceName }) => {
-    const write = () => userClient.command('line.write', [encode(1), 0, null], keyOptions(resourceName));
+    const write = () => userClient.cache().set(resourceName, 1, LONG_TIMEOUT_OPTIONS);
     // A client's first concurrent writes are sent alone, and the next write follows its empty batch.
-    const expireOther = () => userClient.command('line.expire', [1], keyOptions(`${resourceName}:other`));
+    const expireOther = () => userClient.cache().delete(`${resourceName}:other`);
     await Promise.all([expireOther(), expireOther()]);
     await expireOther();
     return Promise.all([write(), write()]);

@@ -18,6 +18,7 @@ import { KEY_BATCH_SERVICE, toMemberSequence } from '../../../../../protocol/sch
 import {
   type BatchedCommand,
   encodeBatch,
+  QUEUE_BATCH_SERVICE,
   VOID_COMMAND,
 } from '../../../../../protocol/schema/services/queues/queue-batches.js';
 import { commandEnvelope, responseOf, TestReplica } from '../../../../support/services/test-replica.js';
@@ -131,12 +132,15 @@ describe('line.batch', () => {
     expect(shard.advance(0).notices).to.have.lengthOf(1);
   });
 
-  it('returns a conflict with a large value as a separate outcome, with that value', () => {
-    const large = encode('x'.repeat(40_000));
+  it("returns conflicts immediately, and without the key's value beyond the limit on errors", () => {
+    const large = encode('x'.repeat(QUEUE_BATCH_SERVICE.limits.batch_error_bytes_max.value));
     shard.run(WRITER, 1, 'line.write', [large, 0, null], { name: 'large' });
-    expect(send(2, [create('large'), create('large'), create('new')])).to.deep.equal(['CONFLICT', null, [1]]);
-    const [settled] = shard.advance(0).settled;
-    expect(settled?.outcome).to.deep.include({ code: 'CONFLICT', details: { version: 1, value: large } });
+    const response = shard.execute(WRITER, 2, 'line.batch', batchOf(create('large'), create('large')));
+    const [, failures] = response as ResultOf<'line.batch'>;
+    expect(failures.map(([, code, , details]) => [code, details])).to.deep.equal([
+      ['CONFLICT', { version: 1, value: large }],
+      ['CONFLICT', {}],
+    ]);
   });
 
   it('predicts one recall for each cached key', () => {
