@@ -9,15 +9,6 @@ const DISK_FULL_RETRY_MS = 1000;
 const FREE_SPACE_BYTES_MIN = 4 << 20;
 /** A lack of space shortens segments down to this size, which is the minimum of the setting `segment_bytes`. */
 export const SEGMENT_BYTES_MIN = 64 << 10;
-/**
- * Large writes are limited by the disk's bandwidth, and zero-filling would take half of it. The next segment is sparse
- * if the mean size of recent writes is at least `begin`, and the log leaves a sparse segment once it is below `end`.
- */
-const SPARSE_MEAN_WRITE_BYTES = { begin: 128 << 10, end: 16 << 10 };
-/** The weight of the newest write in the mean size. */
-const WRITE_WEIGHT = 1 / 16;
-/** A sparse segment reserves no space for the commands that free a full disk, so it needs this much free space. */
-export const SPARSE_FREE_BYTES_MIN = 4 * 2 ** 30;
 
 interface PreallocatorOptions {
   readonly files: FileSystem;
@@ -51,7 +42,6 @@ export class SegmentPreallocator {
   /** True once an overwrite has failed for lack of space. Preallocation then competes with appends for space. */
   #isCopyOnWrite = false;
   #makingBytes = 0;
-  #meanWriteBytes = 0;
 
   /** `ready` is the preallocated segment that recovery found, if any. It must have the number `id`. */
   constructor(options: PreallocatorOptions, id: number, ready: Segment | null) {
@@ -74,16 +64,12 @@ export class SegmentPreallocator {
     return this.#readySegment?.size ?? this.#makingBytes;
   }
 
-  recordWrite(bytes: number): void {
-    this.#meanWriteBytes += (bytes - this.#meanWriteBytes) * WRITE_WEIGHT;
-  }
-
-  /** Starts creating the next segment, unless one exists that suits the disk. */
+  /** Starts creating the next segment, unless one exists that is not oversized. */
   preallocate(): void {
     const ready = this.#readySegment;
     if (this.#state !== 'idle') return;
     if (ready === null) this.#createIfSpace();
-    else if (!this.#suitsDisk(ready)) this.#replace(ready);
+    else if (this.isOversized(ready)) this.#replace(ready);
   }
 
   /** Replaces the preallocated segment if a much shorter one suits the free space. */
@@ -92,9 +78,9 @@ export class SegmentPreallocator {
     if (ready !== null && this.#state === 'idle' && ready.size > 2 * this.#nextSegmentBytes()) this.#replace(ready);
   }
 
-  /** True if the log should leave `current` for the next segment before it is full. */
-  shouldLeave(current: Segment): boolean {
-    return !this.#suitsDisk(current) || (current.isSparse && this.#meanWriteBytes < SPARSE_MEAN_WRITE_BYTES.end);
+  /** True for a segment that was created with a much larger size, as by a release that ignored the size of the disk. */
+  isOversized({ size }: Segment): boolean {
+    return size > 2 * Math.max(this.#segmentBytes, SEGMENT_BYTES_MIN);
   }
 
   /** Calls `onReady` with the next segment as soon as it exists and has at least `size` bytes. */
@@ -133,16 +119,6 @@ export class SegmentPreallocator {
     this.#retryTimer?.cancel();
     if (state === 'making') this.#onClosed = done;
     else this.#closeReadySegment(done);
-  }
-
-  /** A segment can be much too large, because an earlier release ignored the size of the disk. */
-  #suitsDisk({ size, isSparse }: Segment): boolean {
-    return size <= 2 * Math.max(this.#segmentBytes, SEGMENT_BYTES_MIN) && (!isSparse || this.#hasAmpleSpace);
-  }
-
-  /** False until the free space has been measured. */
-  get #hasAmpleSpace(): boolean {
-    return Number.isFinite(this.freeBytes) && this.freeBytes >= SPARSE_FREE_BYTES_MIN;
   }
 
   #serveWaitingAppend(): void {
@@ -190,9 +166,8 @@ export class SegmentPreallocator {
     const size = roundUpToSectors(Math.max(this.#nextSegmentBytes(), this.#request?.size ?? 0));
     const isCancelled = () => this.#state === 'closed';
     const isUrgent = () => this.#request !== null;
-    const isSparse = this.#meanWriteBytes >= SPARSE_MEAN_WRITE_BYTES.begin && this.#hasAmpleSpace;
     this.#makingBytes = size;
-    createSegment({ ...this.#options, id: this.#nextId, size, isSparse, isCancelled, isUrgent }, (error, segment) => {
+    createSegment({ ...this.#options, id: this.#nextId, size, isCancelled, isUrgent }, (error, segment) => {
       this.#makingBytes = 0;
       this.#readySegment = segment;
       if (this.#state === 'closed') return this.#closeReadySegment(() => this.#onClosed?.());

@@ -1,11 +1,10 @@
 /**
  * Segments are the files of the write-ahead log. After a one-sector header, a segment is zero-filled before it gets its
  * final name. Appends therefore change no file system metadata, and sectors that a power failure left unwritten can be
- * recognized. A *sparse* segment reads as zeros too, but they were never written: its appends allocate their own space,
- * which halves the disk traffic, and adds a metadata update to each sync. The header, with big-endian numbers:
+ * recognized. The header, with big-endian numbers:
  *
  *   "CONCORDL" · u32 format version · u32 CRC of the preceding 12 bytes (the same layout in every version) ·
- *   u32 segment number · u48 file length · u8 1 if sparse, else 0 · zeros · u32 CRC of the sector so far
+ *   u32 segment number · u48 file length · zeros · u32 CRC of the sector so far
  */
 import { crc32 } from 'node:zlib';
 import type { Scheduler } from '../../protocol/platform/env.js';
@@ -20,7 +19,6 @@ export interface Segment {
   readonly id: number;
   /** File size in bytes, a multiple of `SECTOR_BYTES`. */
   readonly size: number;
-  readonly isSparse: boolean;
   readonly path: string;
   readonly file: File;
 }
@@ -30,7 +28,6 @@ export const SEGMENT_HEADER_BYTES = SECTOR_BYTES;
 /** Since format 2, each segment starts with end markers, without which no older segment could be deleted. */
 export const FORMAT_VERSION = 2;
 const SEGMENT_MAGIC = Buffer.from('CONCORDL');
-const SPARSE_FLAG_OFFSET = 26;
 /** Zeros per write during preallocation. A larger write would delay a log sync that is queued after it. */
 const ZERO_FILL_BYTES = 1 << 20;
 /** Pause between zero-fill writes, unless the segment is urgent. Without it, log appends take five times as long. */
@@ -63,12 +60,10 @@ export function createSegment(
     readonly id: number;
     /** File size in bytes, a multiple of `SECTOR_BYTES`. */
     readonly size: number;
-    /** Default: false. */
-    readonly isSparse?: boolean;
   },
   done: Callback<Segment | null>,
 ): void {
-  const { files, directory, id, size, isSparse = false } = options;
+  const { files, directory, id, size } = options;
   const path = segmentPath(directory, id);
   const temporary = segmentPath(directory, id, 'tmp');
   const onOpened: Callback<File> = (openError, file) => {
@@ -80,15 +75,13 @@ export function createSegment(
         if (renameError) return discard(renameError);
         files.syncDirectory(directory, (syncError) => {
           if (syncError) file.close(() => done(syncError, null));
-          else done(null, { id, size, isSparse, path, file });
+          else done(null, { id, size, path, file });
         });
       });
     });
   };
-  // A direct write into a hole takes three times as long, unless it covers whole blocks of the file system.
-  const direct = !isSparse;
   // Remove any file that an earlier attempt left on a full disk, because a segment must never reuse a file.
-  files.remove(temporary, () => files.open(temporary, { exclusive: true, durable: true, direct }, onOpened));
+  files.remove(temporary, () => files.open(temporary, { exclusive: true, durable: true, direct: true }, onOpened));
 }
 
 /** Opens a segment and checks its header. Fails with StorageError if it is corrupt or of an unknown format. */
@@ -105,7 +98,7 @@ export function openSegment(files: FileSystem, directory: string, id: number, do
         if (sizeError) return fail(sizeError);
         if (actualSize !== size)
           return fail(new StorageError('ROT', path, actualSize, `the file should have ${size} bytes`));
-        done(null, { id, size, isSparse: bytes[SPARSE_FLAG_OFFSET] === 1, path, file });
+        done(null, { id, size, path, file });
       });
     });
   });
@@ -146,29 +139,27 @@ export function writeZeros(file: File, from: number, to: number, pacing: ZeroFil
 /** Writes the header last, or in the same write as the zeros, so that a file with a header is complete. */
 function initializeSegment(
   file: File,
-  segment: ZeroFillPacing & { readonly id: number; readonly size: number; readonly isSparse?: boolean },
+  segment: ZeroFillPacing & { readonly id: number; readonly size: number },
   done: Callback,
 ): void {
-  const { id, size, isSparse = false } = segment;
-  const header = encodeSegmentHeader(id, size, isSparse);
+  const { id, size } = segment;
   if (size <= ZERO_FILL_BYTES) {
     const contents = Buffer.alloc(size);
-    header.copy(contents);
+    encodeSegmentHeader(id, size).copy(contents);
     file.write(0, contents, done);
     return;
   }
-  const writeHeader: Callback = (error) => (error ? done(error) : file.write(0, header, done));
-  writeZeros(file, isSparse ? size - SECTOR_BYTES : 0, size, segment, writeHeader);
+  const writeHeader: Callback = (error) => (error ? done(error) : file.write(0, encodeSegmentHeader(id, size), done));
+  writeZeros(file, 0, size, segment, writeHeader);
 }
 
-function encodeSegmentHeader(id: number, size: number, isSparse: boolean): Buffer {
+function encodeSegmentHeader(id: number, size: number): Buffer {
   const bytes = Buffer.alloc(SEGMENT_HEADER_BYTES);
   SEGMENT_MAGIC.copy(bytes);
   bytes.writeUInt32BE(FORMAT_VERSION, 8);
   bytes.writeUInt32BE(crc32(bytes.subarray(0, 12)), 12);
   bytes.writeUInt32BE(id, 16);
   bytes.writeUIntBE(size, 20, 6);
-  bytes[SPARSE_FLAG_OFFSET] = Number(isSparse);
   bytes.writeUInt32BE(crc32(bytes.subarray(0, SEGMENT_HEADER_BYTES - 4)), SEGMENT_HEADER_BYTES - 4);
   return bytes;
 }

@@ -6,8 +6,8 @@
  * rejected, never skipped) and a full disk (segments are preallocated). A failed sync is fatal, because the kernel may
  * have dropped the pages that it could not write.
  *
- * A write can fail for lack of space in a sparse segment, and on a copy-on-write file system (btrfs, ZFS, APFS) in any
- * segment. The write is retried, with the same bytes at the same position, until it succeeds. Retrying only the sync
+ * On a copy-on-write file system (btrfs, ZFS, APFS), even a write into a preallocated segment can fail for lack of
+ * space. The write is retried, with the same bytes at the same position, until it succeeds. Retrying only the sync
  * would be wrong, because the kernel may have marked the failed pages clean. A power failure between attempts leaves
  * some sectors of one batch, which recovery treats like any other torn write.
  *
@@ -262,11 +262,11 @@ export class WriteAheadLog {
     this.#closeIfIdle();
   }
 
-  /** Only a sealed segment can be deleted, and an unsuitable one could take a long time to fill up. */
+  /** Only a sealed segment can be deleted, and an oversized one could take a long time to fill up. */
   #shouldSealEarly(): boolean {
     const isEmpty = this.#writeOffset === SEGMENT_HEADER_BYTES;
     return (
-      !isEmpty && (this.isSealDue || (this.#preallocator.isReady && this.#preallocator.shouldLeave(this.#segment)))
+      !isEmpty && (this.isSealDue || (this.#preallocator.isReady && this.#preallocator.isOversized(this.#segment)))
     );
   }
 
@@ -338,7 +338,6 @@ export class WriteAheadLog {
   #onBatchDurable({ starts, entryBatches }: ResolvedWriteBatch, length: number, done: () => void): void {
     this.#writeOffset += length;
     this.writtenBytes += length;
-    this.#preallocator.recordWrite(length);
     this.#nextBatchNumber++;
     this.#pendingStartRecords = [];
     for (const start of starts) this.#inventory.applyStart(start);

@@ -17,7 +17,7 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
       'A write batch counts as durable without a sync, so acknowledged entries are lost if all nodes lose power.',
     source: 'etcd issue 14140; early versions of Redis and other systems that did not sync',
     edits: [
-      { file: SEGMENT_FILE, before: '{ exclusive: true, durable: true, direct }', after: '{ exclusive: true }' },
+      { file: SEGMENT_FILE, before: '{ exclusive: true, durable: true, direct: true }', after: '{ exclusive: true }' },
       { file: SEGMENT_FILE, before: '{ durable: true }', after: '{}' },
     ],
     caughtBy: { workload: 'queue', seed: 1 },
@@ -142,9 +142,9 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
         file: SEGMENT_FILE,
         before: `        files.syncDirectory(directory, (syncError) => {
           if (syncError) file.close(() => done(syncError, null));
-          else done(null, { id, size, isSparse, path, file });
+          else done(null, { id, size, path, file });
         });`,
-        after: '        done(null, { id, size, isSparse, path, file });',
+        after: '        done(null, { id, size, path, file });',
       },
     ],
     caughtBy: {
