@@ -90,14 +90,6 @@ export class ChunkReclaimer {
     });
   }
 
-  /**
-   * Begins the part of `reclaim` that waits for running uploads, so that all nodes can wait at the same time. The
-   * later `reclaim` repeats that part, and therefore reports its problems.
-   */
-  prepareReclaim(): void {
-    if (this.#used === null) this.#purge('removed files', () => {});
-  }
-
   /** Deletes the chunks of failed uploads soon, because an upload was refused for lack of space. */
   onUploadRefused(): void {
     this.#hasRefusedUpload = true;

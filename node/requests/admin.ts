@@ -95,7 +95,7 @@ export interface AdminHost extends ReplicaSource {
   handleAdvance(argument: AdminRequestArgument, deadline_ms: number, done: (value: unknown) => void): void;
   /** Discards the fencing tokens of released locks. `done` gets the Raft groups in which this leader has finished. */
   pruneTokens(deadline: number, done: (groups: string[]) => void): void;
-  readonly compactor: Pick<Compactor, 'start' | 'prepareFilePurge' | 'state' | 'readReport'>;
+  readonly compactor: Pick<Compactor, 'start' | 'state' | 'readReport'>;
   wake(): void;
   readonly faults?: FaultInjection | undefined;
   onFaultsChanged?(command: string): void;
@@ -185,7 +185,6 @@ export class AdminHandler {
     else if (command === 'advance') host.handleAdvance(argument, deadline_ms, (value) => respond(null, value));
     else if (command === 'prune_tokens')
       host.pruneTokens(host.now() + deadline_ms * PRUNE_TIME_SHARE, (groups) => respond(null, groups));
-    else if (command === 'purge_files') respond(null, host.compactor.prepareFilePurge());
     else if (command === 'compact' || command === 'compaction') {
       if (command === 'compact') this.#compact(argument);
       respond(null, host.compactor.state);

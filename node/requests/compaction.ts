@@ -53,8 +53,6 @@ export interface CompactorHost {
   chunkBytes(): number;
   /** Permanently deletes removed files and this node's unreferenced chunks. `done` receives null or why it failed. */
   purgeFiles(done: (problem: string | null) => void): void;
-  /** Begins the waits of a later `purgeFiles`. */
-  prepareFilePurge(): void;
   /** Deletes the copies of rebuilt replicas. `done` receives the paths of the quarantined directories. */
   deleteLeftoverState(done: Callback<string[]>): void;
   /** Clears the statistics that quote commands, or that name keys or locks. */
@@ -105,13 +103,6 @@ export class Compactor {
       this.#checkpointsDueAt = dueAt;
       this.#run(purge, this.#measure(), search);
     }
-  }
-
-  /** Begins to delete the chunks of removed files, ahead of a purge. Returns the space of all chunks before that. */
-  prepareFilePurge(): number {
-    const bytes = this.#host.chunkBytes();
-    this.#host.prepareFilePurge();
-    return bytes;
   }
 
   /** Returns a page of a search's findings, or null if there is no report. The empty last page drops the report. */

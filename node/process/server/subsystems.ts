@@ -451,7 +451,6 @@ export class Subsystems {
         chunkBytes: () => this.files.store.usedBytes,
         deleteLeftoverState: (done) => deleteLeftoverState(env.files, options.data, done),
         purgeFiles: (done) => this.files.reclaimer.reclaim(done),
-        prepareFilePurge: () => this.files.reclaimer.prepareReclaim(),
         clearNamedStatistics: () => clearNamedStatistics(this),
         event: this.handlers.event,
         fatal: (error) => this.isHalted || this.fatal(error),

@@ -151,19 +151,6 @@ describe('compaction', () => {
       expect(await files.get('kept', 'n2')).to.deep.equal(KEPT);
     });
 
-    it('waits for running uploads on all nodes at the same time after `purge_files`', async () => {
-      const startedAt = cluster.time.now();
-      for (const node of cluster.ids) expect(await request('purge_files', node)).to.be.above(2 * FILE_BYTES);
-      await cluster.advance(3000);
-      expect(chunkCounts()).to.deep.equal([6, 6, 6]);
-      for (const node of cluster.ids) {
-        const waited_ms = Math.floor(cluster.time.now() - startedAt);
-        expect(await compact(node, { purge: true, waited_ms })).to.include({ error: null });
-      }
-      expect(chunkCounts()).to.deep.equal([3, 3, 3]);
-      expect(cluster.time.now() - startedAt).to.be.below(6000);
-    });
-
     it('fails and reports the space that is still used, if the disk is too full to rewrite a pack', async () => {
       const paths = Array.from({ length: 40 }, (_, i) => `small${i}`);
       for (const [i, path] of paths.entries()) await files.put(path, pseudoRandomBytes(10_000, 10 + i), 'n1', 'all');

@@ -71,7 +71,7 @@ describe('fault injection', () => {
       describePlacement: unexpectedCall,
       handleCache: unexpectedCall,
       handleFiles: unexpectedCall,
-      compactor: { start: unexpectedCall, state: null, readReport: () => null, prepareFilePurge: () => 0 },
+      compactor: { start: unexpectedCall, state: null, readReport: () => null },
       wake: () => {},
       onFaultsChanged: (word) => notifications.push(word),
       ...(faults && { faults }),

@@ -73,7 +73,7 @@ describe('admin requests', () => {
       metrics: (pattern) => [[`metric ${pattern}`, {}, 1]],
       describePlacement: (name) => ({ name }),
       handleCache: (word, argument, _, done) => done({ word, ...argument }),
-      compactor: { start() {}, state: null, readReport: () => null, prepareFilePurge: () => 0 },
+      compactor: { start() {}, state: null, readReport: () => null },
       handleFiles: () => {
         throw new Error('unexpected admin request for files');
       },

@@ -15,7 +15,6 @@ async function run(line: string, findingsOf: (node: unknown, from: number) => Se
   const searched: unknown[] = [];
   const respond = (word: string, { absent, from }: { absent: string[]; from: number }, node: unknown) => {
     if (word === 'findings') return findingsOf(node, from);
-    if (word === 'purge_files') return SIZES.files;
     if (word === 'compact') searched.push(absent);
     return word === 'prune_tokens' ? NOTHING.groups : { step: 'done', before: SIZES, after: SIZES, error: null };
   };

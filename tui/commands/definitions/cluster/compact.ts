@@ -1,7 +1,6 @@
 /** The CLI command `compact`, which returns the unused disk space of nodes to their file systems. */
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { ConcordError } from '../../../../protocol/errors.js';
 import type { CompactionState, Finding, SearchReport } from '../../../../protocol/schema/compaction.js';
 import { type CommandCall, requireNode } from '../../../connection/command-call.js';
 import { formatSize } from '../../../format/format.js';
@@ -96,31 +95,16 @@ async function releaseDeletedKeys(node: string, call: CommandCall): Promise<void
   }
 }
 
-/**
- * Lets a node wait for running uploads while the other nodes do. Returns the space of its file contents so far, or null
- * if the node will wait during its compaction instead.
- */
-async function purgeFiles(node: string, call: CommandCall): Promise<number | null> {
-  try {
-    return (await (await call.cluster()).admin('purge_files', {}, call.callOptions(node))).value as number;
-  } catch (error) {
-    if (isNodeUnreachable(error) || (error instanceof ConcordError && error.code === 'UNKNOWN_COMMAND')) return null;
-    throw error;
-  }
-}
-
 function describeIncompleteErasure(nodes: readonly string[]): string {
   return `the erasure is incomplete: deleted data can remain on ${formatList(nodes)} until this command succeeds`;
 }
 
 async function compactInTurn(nodes: readonly string[], request: CompactionRequest, call: CommandCall) {
   const startedAt = performance.now();
-  const filesBefore =
-    request.purge && nodes.length > 1 ? await Promise.all(nodes.map((id) => purgeFiles(id, call))) : [];
   const rows: CompactionRow[] = [];
   const reports: SearchReport[] = [];
   let lostNode = '';
-  for (const [i, node] of nodes.entries()) {
+  for (const node of nodes) {
     const argument = { ...request, waited_ms: Math.floor(performance.now() - startedAt) };
     // If the compaction is what stopped a node, it must not stop the others too.
     const outcome =
@@ -136,7 +120,7 @@ async function compactInTurn(nodes: readonly string[], request: CompactionReques
       node,
       store_before: before?.store ?? null,
       store_after: after?.store ?? null,
-      files_before: before === null ? null : (filesBefore[i] ?? before.files),
+      files_before: before?.files ?? null,
       files_after: after?.files ?? null,
       error: typeof report === 'string' ? [error ?? [], report].flat().join('; ') : error,
       found: typeof report === 'string' ? null : (report?.findings ?? null),

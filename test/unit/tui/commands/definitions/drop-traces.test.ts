@@ -14,14 +14,7 @@ const GROUPS = ['c', 's0', 's1'];
 const DONE = { step: 'done', progress: 1, before: SIZES, after: SIZES, error: null, erases: true };
 
 async function purge(responses: PresetResponses) {
-  const presets = {
-    cache: {},
-    compact: DONE,
-    purge_files: 7,
-    prune_tokens: GROUPS,
-    'watch.trim': null,
-    'line.recall_absent': null,
-  };
+  const presets = { cache: {}, compact: DONE, prune_tokens: GROUPS, 'watch.trim': null, 'line.recall_absent': null };
   const cluster = Object.assign(new FakeCluster({ ...presets, ...responses }), { groups: GROUPS });
   const reply = await runLine(createCommandContext(cluster), 'compact --purge --yes --timeout 50ms');
   return { cluster, reply, requestsOf: (name: string) => cluster.requests.filter((request) => request.name === name) };
@@ -38,18 +31,7 @@ describe('`compact --purge` before it compacts the nodes', () => {
     expect([reply.error, reply.unwell]).to.deep.equal([null, undefined]);
   });
 
-  for (const [release, purge_files, files_before] of [
-    ['this release', 7, 7],
-    ['an earlier release', new ConcordError('UNKNOWN_COMMAND'), SIZES.files],
-  ] as const)
-    it(`starts the purge of files on all nodes of ${release}, and reports their space from before`, async () => {
-      const { cluster, reply } = await purge({ purge_files });
-      const names = cluster.requests.slice(-6).map(({ name }) => name);
-      expect(names).to.deep.equal([...Array(3).fill('purge_files'), ...Array(3).fill('compact')]);
-      expect(Object(reply.result)[2]).to.include({ files_before, error: null });
-    });
-
-  it('tells each node how long the earlier nodes have taken', async () => {
+  it('sends each node how long the earlier nodes have taken', async () => {
     const { requestsOf } = await purge({ compact: { step: 'copying', progress: 0 }, compaction: DONE });
     const [first, second, third] = requestsOf('compact').map(({ argument }) => Object(argument).waited_ms);
     expect([first < second, second < third]).to.deep.equal([true, true]);
