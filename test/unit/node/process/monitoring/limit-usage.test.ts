@@ -38,7 +38,8 @@ const UNMEASURED_LIMITS = {
   'one request or response': `session_rows messages_per_command moves_per_command batch_commands batch_queues
     batch_bytes batch_error_bytes diagnosed_jobs job_attributes locks_per_request lock_rows lock_sessions
     lines_per_command watch_rows transaction_keys files_per_list hashes_per_message missing corrections user_rows
-    bullmq_jobs_per_command transaction_snapshot_bytes checked_keys spared_keys inspected_keys restore_records`,
+    bullmq_jobs_per_command transaction_snapshot_bytes checked_keys spared_keys inspected_keys restore_records
+    batch_writes`,
   'the range of one value': `job_key_bytes visibility_ms max_deliver reason_length stack_length job_value_bytes rate
     bullmq_text_length pause_ms job_log_line_length note_length host_length
     value_bytes key_version file_bytes small_file_bytes chunk_bytes path_bytes
