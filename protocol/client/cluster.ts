@@ -240,8 +240,8 @@ export class Client implements Cluster {
   }
 
   /**
-   * Runs a command or a read with the caller's own policy. Used by the HTTP gateway and the BullMQ backend, and not
-   * part of the public `Cluster`.
+   * Runs a command or a read with the caller's own policy. Used by the HTTP gateway, the BullMQ backend and
+   * `restore`, and not part of the public `Cluster`.
    */
   request<N extends OperationName>(
     name: N,
@@ -250,7 +250,7 @@ export class Client implements Cluster {
     policy?: CommandPolicy<ResultOf<N>>,
   ): Promise<ResultOf<N>> {
     return tryAsync(() => {
-      const destination = this.#destinationOf(name, options.queue);
+      const destination = this.#destinationOf(name, options.queue ?? options.key);
       const run = () => this.#connection.request(destination, name, argument, options, policy);
       return this.#reportOutages(name, destination, options, run);
     });

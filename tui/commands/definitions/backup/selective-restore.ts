@@ -9,6 +9,7 @@ import type {
   ExportSummary,
   QueueOutline,
 } from '../../../../protocol/backup/export-stream.js';
+import type { Client } from '../../../../protocol/client/cluster.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
 import { ConcordError } from '../../../../protocol/errors.js';
 import { OPERATIONS } from '../../../../protocol/schema/operations.js';
@@ -247,7 +248,8 @@ export class SelectiveRestore {
     if (this.#presentKeys.has(key) || this.differing.key.has(key)) return;
     if (this.#hasEnded(queue) || (expires_at > 0 && expire_ms <= 0)) return;
     try {
-      await this.#cluster.command('line.write', [value, expire_ms, ['version', 0], is_evictable], {
+      // Unlike `command()`, this shares a batch. A conflict is rare after the comparison, and its value is not needed.
+      await (this.#cluster as Client).request('line.write', [value, expire_ms, ['version', 0], is_evictable], {
         ...this.#options,
         key,
       });
