@@ -114,7 +114,6 @@ export class MessagePage implements PageSource {
   /**
    * Adds a message and copies its body. `id` must be higher than all other IDs in the page. A large body that
    * `isImmutable` becomes the arena of an empty page instead, so a body that moves repeatedly is not copied each time.
-   * So does any body that fills a page alone, which must therefore not be borrowed (see `owned-bytes.ts`).
    */
   append(id: number, body: Buffer, record = NEW_RECORD, isImmutable = false): void {
     const { context } = this;
@@ -122,8 +121,7 @@ export class MessagePage implements PageSource {
     const isAdopted = isImmutable && this.arena.usedBytes === 0 && body.length >= ARENA_BYTES_MAX * SEAL_FILL_RATIO;
     this.#isSealed ||= isAdopted;
     this.#stateMask = 0;
-    const isShared = isAdopted || (this.arena.usedBytes === 0 && body.length > ARENA_BYTES_MAX);
-    this.index.add(id - this.baseId, body.length, isShared ? this.arena.adopt(body) : this.arena.append(body));
+    this.index.add(id - this.baseId, body.length, isAdopted ? this.arena.adopt(body) : this.arena.append(body));
     if (this.readyCount === 0) this.#readySince = context.now;
     this.readyCount++;
     this.inLineCount++;
