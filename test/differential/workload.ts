@@ -1,6 +1,11 @@
 /** Generates the steps of a run: requests, retries, housekeeping entries, clock steps, checkpoints and restarts. */
 import { decodeEntry, type InternalEntry } from '../../node/engine/log-entries.js';
-import { type DeclaredOperation, findOperation, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
+import {
+  type DeclaredOperation,
+  findOperation,
+  OPERATIONS,
+  type OperationName,
+} from '../../protocol/schema/operations.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { BATCHABLE_WRITE_NAMES } from '../../protocol/schema/services/key-batches.js';
 import { BATCHABLE_NAMES } from '../../protocol/schema/services/queues/queue-batches.js';
