@@ -123,7 +123,7 @@ describe('manual', () => {
       const sources = measured.filter((other) => Object.values(other)[0] === title);
       const figures = sources.map((source) => [
         source['BullMQ on Concord'] ?? source['Concord'],
-        source['BullMQ on Redis, synced, 2 replicas'] ?? source['Redis'] ?? source['etcd'],
+        source['BullMQ on Redis, majority'] ?? source['etcd'],
       ]);
       expect(figures, title).to.deep.include(Object.values(row).slice(1));
     }
