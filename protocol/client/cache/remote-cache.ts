@@ -697,6 +697,6 @@ function decodeWriteResult({ value, node }: CallResponse): WriteResult {
   throw new ConcordError('INTERNAL', `node ${node} sent a response to a cache write without a version`);
 }
 
-function hasCondition([, , condition]: ArgumentOf<'line.write'>): boolean {
-  return condition !== null;
+function hasCondition(write: ArgumentOf<'line.write'>): boolean {
+  return OPERATIONS['line.write'].argument.toFields(write).condition !== null;
 }
